@@ -179,7 +179,7 @@ async def _segment(chance: random.Random) -> bytes:
     keeping = Keeping(store, SystemClock(), timedelta(days=30))
     log = Transcript(keeping, "dev", "github:acme/app#1")
     await log.append(*rows)
-    await log.fold()
+    await log.pack()
     (entry,) = await store.list(TRANSCRIPTS)
     return entry.value
 

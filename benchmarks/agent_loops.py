@@ -178,7 +178,7 @@ class NodeLoop(Loop):
 @asynccontextmanager
 async def open_node(urls: Urls, sync: Sync) -> AsyncIterator[NodeLoop]:
     # A turn's CPU time includes the fold of its log, which a node normally does later.
-    at_once = mock.patch.multiple(transcripts, FOLD_AFTER_S=0, ERASE_AFTER_S=0)
+    at_once = mock.patch.multiple(transcripts, PACK_AFTER_S=0, ERASE_AFTER_S=0)
     with tempfile.TemporaryDirectory() as data, at_once:
         loop = NodeLoop(urls, sync, data)
         async with loop.node as node:

@@ -44,7 +44,7 @@ from crewlet.features.work.tracker.records import (
 from crewlet.node.garbage import collected_seldom
 from crewlet.storage import sqlite
 from crewlet.storage.statelog import envelope, schema
-from crewlet.storage.statelog.copy import fold
+from crewlet.storage.statelog.copy import transaction
 from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.operation_id import lowest_since
 from crewlet.storage.statelog.position import NEVER
@@ -150,7 +150,7 @@ def _bare_s(count: int) -> float:
         schema.prepare(db, domain)
         entries, ends = list(records(count)), [0]
         while entries:
-            del entries[: fold.apply_batch(db, domain, entries).records]
+            del entries[: transaction.apply_batch(db, domain, entries).records]
             ends.append(len(tables.statements))
     with (
         tempfile.TemporaryDirectory() as folder,

@@ -14,11 +14,12 @@ from weakref import WeakKeyDictionary
 
 from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
-from crewlet.agents.conversation.rows import MARK
+from crewlet.agents.conversation.rows import METADATA
 from crewlet.turns.contract.step import step_scope
 
 ANSWERS: Final = "answers"
-"""The mark of the message that ends a call inside a step. It maps the call's id to its answer."""
+"""A metadata key of the message that ends a call inside a step. It maps the call's id to its
+answer."""
 
 SECOND_AGENT: Final = (
     "another agent has already answered this turn: call each one inside a `turn.step` of its own"
@@ -69,5 +70,5 @@ def logged_answer(log: ConversationLog, call_id: str) -> str | None:
     if not call_id:
         return log.answer
     own = log.messages[log.turn_index :]
-    marks = (one.get(MARK, {}).get(ANSWERS, {}) for one in own)
-    return next((one[call_id] for one in marks if call_id in one), None)
+    metas = (one.get(METADATA, {}).get(ANSWERS, {}) for one in own)
+    return next((one[call_id] for one in metas if call_id in one), None)

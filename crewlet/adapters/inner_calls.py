@@ -14,7 +14,7 @@ from crewlet.agents.conversation.memory.history import hint
 from crewlet.agents.conversation.memory.log_state import EXPOSED, shortened
 from crewlet.agents.conversation.rows import Note
 from crewlet.agents.models.reply import Call
-from crewlet.agents.prompt import fenced
+from crewlet.agents.prompt import as_data
 
 NOTE: Final = "inner_calls"
 KEPT: Final = 50
@@ -65,7 +65,7 @@ class InnerCalls:
             gap = [f"[{noted.omitted} earlier calls are not listed.]", self._log.writes_text()]
             text = "\n".join([*noted.lines, *(gap if noted.omitted else ())])
             await self._log.set_note(EXPOSED, "1")  # a result may hold a stranger's text
-            await self._log.append(hint(f"{MADE}\n{fenced(text)}"), with_next=True)
+            await self._log.append(hint(f"{MADE}\n{as_data(text)}"), with_next=True)
         self._calls.clear()
         await self._log.set_note(NOTE, "")
 

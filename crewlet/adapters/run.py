@@ -25,7 +25,7 @@ from crewlet.agents.calls.session import STORED_RESULT_CHARS, AgentSession, rema
 from crewlet.agents.conversation.memory.history import hint, request_messages
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened, tool_message
 from crewlet.agents.conversation.memory.situation import news
-from crewlet.agents.conversation.rows import MARK
+from crewlet.agents.conversation.rows import METADATA
 from crewlet.agents.models.answers.thinking import without_thinking
 from crewlet.agents.models.reply import Call, Json, decoded
 from crewlet.agents.models.roles import alternating
@@ -48,7 +48,7 @@ AFTER_MISTAKE: Final = "The run ended with this error, and now goes on."
 OTHER_CALLS: Final = "A call that the error does not explain may have taken effect."
 
 STEP: Final = "step"
-"""The mark of an answer with calls. It has the `step_scope` in which they were chosen."""
+"""A metadata key of an answer with calls. It has the `step_scope` in which they were chosen."""
 
 MISTAKES: Final = "slips"
 """The log's key for the count of the model's mistakes in a turn, after which it is tried again.
@@ -137,7 +137,7 @@ class FrameworkRun:
 
     async def log_mistake(self, reason: str) -> int:
         """Log the error for the next attempt, and return the number of this turn's mistakes."""
-        text = f"{AFTER_MISTAKE}\n{prompt.fenced(reason)}"
+        text = f"{AFTER_MISTAKE}\n{prompt.as_data(reason)}"
         calls = [call for call in self._log.open_calls() if not self._is_of_the_seat(call)]
         for call in calls:
             await self._log.append(tool_message(call, f"{text}\n{OTHER_CALLS}", failed=True))
@@ -158,14 +158,14 @@ class FrameworkRun:
         conversation's next task, made that call again, it would do so with a new key.
         """
         chosen = (one for one in reversed(self._log.messages) if call in calls_of(one))
-        step = next(chosen, {}).get(MARK, {}).get(STEP)
+        step = next(chosen, {}).get(METADATA, {}).get(STEP)
         return step in (None, step_scope())
 
     def history(self) -> list[Message]:
         """The conversation so far. It ends with a user's message or a result."""
         logged = self._log.messages
         natives = {
-            calls_of(one)[0].id: one.get(MARK, {}).get(self._framework)
+            calls_of(one)[0].id: one.get(METADATA, {}).get(self._framework)
             for one in logged[self._log.turn_index :]
             if one.get("tool_calls")
         }
@@ -221,7 +221,7 @@ class FrameworkRun:
                 }
                 for call in calls
             ]
-            message[MARK] = {self._framework: native, STEP: step_scope()}
+            message[METADATA] = {self._framework: native, STEP: step_scope()}
         if message["content"] or calls:
             await self._log.append(message, with_next=not calls)
 
@@ -261,7 +261,7 @@ class FrameworkRun:
             await self.answered(answer, (), None)
         if call_id:
             done = hint(STEP_DONE)
-            await self._log.append(done | {MARK: done[MARK] | {ANSWERS: {call_id: answer}}})
+            await self._log.append(done | {METADATA: done[METADATA] | {ANSWERS: {call_id: answer}}})
         else:
             state_of(self.turn).remark = "" if answer.strip() else EMPTY
             await self._log.end(answer)

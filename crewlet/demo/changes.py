@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 async def show_changes(replica: Replica, show: Callable[[str, str], None]) -> None:
     """Call `show(who, sentence)` for each change from now on, until cancelled."""
     committed = asyncio.Event()
-    after = replica.checkpoint.position.mark
+    after = replica.checkpoint.position.offset
     replica.add_listener(committed.set)
     while True:
         committed.clear()
@@ -24,7 +24,7 @@ async def show_changes(replica: Replica, show: Callable[[str, str], None]) -> No
             return
         for row in rows:
             show(row.by.seat or row.by.name, _sentence(row.wakes[0]))
-            after = row.position.mark
+            after = row.position.offset
         if not rows:
             await committed.wait()
 

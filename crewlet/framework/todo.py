@@ -10,7 +10,7 @@ from typing import Final, Literal, Self
 from msgspec import Struct, structs
 
 from actors.admin import Caller
-from crewlet.broker.letter_reads import LetterHead, letter_heads
+from crewlet.broker.dead_letter_reads import LetterHead, letter_heads
 from crewlet.broker.port import CompanyBroker
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.common.wording import argument

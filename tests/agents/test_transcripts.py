@@ -388,7 +388,7 @@ async def test_a_page_of_logs_reads_little_of_a_large_store(seat):
 @pytest.mark.real
 def test_a_real_server_keeps_one_subject_for_a_conversation(tmp_path, monkeypatch):
     monkeypatch.setattr("crewlet.agents.conversation.transcripts.service.ERASE_AFTER_S", 0)
-    monkeypatch.setattr("crewlet.agents.conversation.transcripts.service.FOLD_AFTER_S", 0)
+    monkeypatch.setattr("crewlet.agents.conversation.transcripts.service.PACK_AFTER_S", 0)
     large = said(random.Random(1).randbytes(400_000).hex())
 
     async def main(url):

@@ -140,7 +140,7 @@ def test_an_erased_event_leaves_the_stream_and_its_neighbours_expire_on_time(tmp
                 await client.erase_events([places[text]])
                 assert await having(client, text) == []
             assert list(await positions(client)) == [b"first", b"kept", b"also kept"]
-            rest = await reader.next_rest(client._api, 2, 1)
+            rest = await reader.next_remainder(client._api, 2, 1)
             assert 720 * 3600 - 300 < int(rest.headers["Nats-TTL"]) <= 720 * 3600
 
             await client.erase_events(list(places.values()))

@@ -8,13 +8,18 @@ from nats.aio.subscription import Subscription
 
 from crewlet.broker.jetstream.wire.nats_client import NatsClient
 from crewlet.broker.jetstream.wire.parser import LARGE_BYTES
-from crewlet.broker.jetstream.wire.subscription import Deliver, NatsMessage, Route, read_headers
+from crewlet.broker.jetstream.wire.subscription import (
+    Deliver,
+    NatsMessage,
+    Subscriber,
+    read_headers,
+)
 
 
 def parsed(deliver: Deliver, *bodies: bytes) -> NatsClient:
     client = NatsClient()
     client._subs[1] = Subscription(client, 1, "a.b", pending_bytes_limit=0)
-    client._subs[1]._pending_queue = Route("a.b", deliver)
+    client._subs[1]._pending_queue = Subscriber("a.b", deliver)
     data = b"".join(b"MSG a.b 1 %d\r\n%s\r\n" % (len(body), body) for body in bodies)
 
     async def read() -> None:

@@ -78,14 +78,18 @@ def test_a_message_cut_by_a_lost_connection_is_discarded() -> None:
     async def play() -> None:
         async with scripted() as (script, connection):
             delivered: list[bytes] = []
-            route = connection.route("a.b", lambda message: delivered.append(message.data))
+            subscriber = connection.add_subscriber(
+                "a.b", lambda message: delivered.append(message.data)
+            )
             await until(lambda: b"SUB a.b" in script.received)
-            script.say(b"MSG a.b %d 4\r\n0000\r\nMSG a.b %d 400\r\nbro" % (route.sid, route.sid))
+            script.say(
+                b"MSG a.b %d 4\r\n0000\r\nMSG a.b %d 400\r\nbro" % (subscriber.sid, subscriber.sid)
+            )
             await until(lambda: delivered)
             await script.break_off()
             await until(lambda: len(script.connections) == 2 and connection.connected)
             await until(lambda: script.received.count(b"SUB a.b") == 2)
-            script.say(b"MSG a.b %d 4\r\n0001\r\n" % route.sid)
+            script.say(b"MSG a.b %d 4\r\n0001\r\n" % subscriber.sid)
             await until(lambda: len(delivered) == 2)
             assert delivered == [b"0000", b"0001"]
 
@@ -96,7 +100,9 @@ def test_a_barrier_ends_after_all_earlier_messages_are_delivered() -> None:
     async def play() -> None:
         async with scripted() as (script, connection):
             delivered: list[bytes] = []
-            route = connection.route("a.b", lambda message: delivered.append(message.data))
+            subscriber = connection.add_subscriber(
+                "a.b", lambda message: delivered.append(message.data)
+            )
             await until(lambda: b"SUB a.b" in script.received)
             script.answers_pings = False
             connection.send("c.d", b"before")
@@ -104,7 +110,7 @@ def test_a_barrier_ends_after_all_earlier_messages_are_delivered() -> None:
             await until(lambda: b"PING" in script.received)
             assert script.received.index(b"before") < script.received.index(b"PING")
             wanted = _bodies(500)
-            data = b"".join(b"MSG a.b %d 4\r\n%s\r\n" % (route.sid, body) for body in wanted)
+            data = b"".join(b"MSG a.b %d 4\r\n%s\r\n" % (subscriber.sid, body) for body in wanted)
             seen: list[int] = []
             barrier.add_done_callback(lambda _: seen.append(len(delivered)))
             for piece in (data[:700], data[700:] + b"PO", b"NG\r\n"):
@@ -206,10 +212,10 @@ def test_a_frame_that_only_nats_py_parses_is_delivered() -> None:
     async def play() -> None:
         async with scripted() as (script, connection):
             delivered: list[NatsMessage] = []
-            route = connection.route("a.b", delivered.append)
+            subscriber = connection.add_subscriber("a.b", delivered.append)
             await until(lambda: b"SUB a.b" in script.received)
             head = b"NATS/1.0\r\nA: b\r\n\r\n"
-            script.say(b"HMSG  a.b\t%d c.d  %d %d\r\n" % (route.sid, len(head), len(head) + 4))
+            script.say(b"HMSG  a.b\t%d c.d  %d %d\r\n" % (subscriber.sid, len(head), len(head) + 4))
             script.say(head + b"body\r\n")
             await until(lambda: delivered)
             assert delivered == [NatsMessage("a.b", "c.d", b"body", {"A": "b"})]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.storage.statelog.barrier import Flights
+from crewlet.storage.statelog.barrier import BarrierQueue
 from crewlet.storage.statelog.identity import Checkpoint, ObservedLog, judge
 from crewlet.storage.statelog.trim import Floor
 
@@ -30,7 +30,7 @@ def test_a_copy_skips_no_record_and_follows_no_other_log(log, floor, verdict):
 
 
 def test_a_reader_never_joins_a_barrier_that_was_sent_before_it_came():
-    flights = Flights()
+    flights = BarrierQueue()
     assert [flights.join("a"), flights.join("b")] == [True, False]
     assert flights.depart() == ["a", "b"]
     assert not flights.join("late")

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import apsw
 import pytest
 
-from crewlet.storage.statelog.copy import upgrade as migration
-from crewlet.storage.statelog.copy.upgrade import Migration
+from crewlet.storage.statelog.copy import migration as migration
+from crewlet.storage.statelog.copy.migration import Migration
 
 
 @pytest.fixture

@@ -116,6 +116,6 @@ def test_a_run_that_a_budget_stops_keeps_its_message():
     ],
 )
 def test_the_end_of_a_run_decides_whether_it_costs_an_attempt(cause, attended, kind, words):
-    outcome = outcome_for_end(cause, "it", 60, attended=attended)
+    outcome = outcome_for_end(cause, "it", 60, monitored=attended)
     assert type(outcome) is kind and words in outcome.reason
     assert kind is not Interrupted or not outcome.keeps_run

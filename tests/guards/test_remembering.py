@@ -3,6 +3,7 @@
 import pytest
 
 from crewlet.agents.conversation.memory import orders, refusals
+from crewlet.agents.conversation.memory.carry_over import UNFINISHED, said_in_turn, whole_since
 from crewlet.agents.conversation.memory.dialogue import (
     SILENT,
     as_text,
@@ -11,14 +12,13 @@ from crewlet.agents.conversation.memory.dialogue import (
     own_call,
     said_in,
 )
-from crewlet.agents.conversation.memory.folding import UNFINISHED, said_in_turn, whole_since
 from crewlet.agents.conversation.memory.history import (
-    Mark,
+    Metadata,
     hint,
-    mark_of,
-    marked,
+    metadata_of,
     request_messages,
     user_message,
+    with_metadata,
 )
 from crewlet.agents.conversation.memory.kept import kept_of
 from crewlet.agents.conversation.memory.log_state import REFUSED, LogState
@@ -33,8 +33,8 @@ def sent(state):
     return str(request_messages("", state.messages))
 
 
-def result(text="", id="c", **mark):
-    return marked({"role": "tool", "tool_call_id": id, "content": text}, Mark(**mark))
+def result(text="", id="c", **meta):
+    return with_metadata({"role": "tool", "tool_call_id": id, "content": text}, Metadata(**meta))
 
 
 def reading(text):
@@ -44,7 +44,7 @@ def reading(text):
 @pytest.mark.parametrize("script", ["o1:30 i2:0.1", "i1:0.1 i2:30", "i1:0.1 r2:30"])
 def test_a_message_that_is_cut_gets_all_the_room_that_is_left(script):
     kept = kept_of(conversation(script), 12_000)
-    assert 11_990 <= sum(bytes_of(one) for one in kept if not mark_of(one).gap) <= 12_000
+    assert 11_990 <= sum(bytes_of(one) for one in kept if not metadata_of(one).gap) <= 12_000
 
 
 def test_what_fits_exactly_stays_whole():
@@ -53,7 +53,7 @@ def test_what_fits_exactly_stays_whole():
 
 
 def test_a_strangers_message_needs_room_for_its_fence():
-    message = user_message("Alert", Mark())
+    message = user_message("Alert", Metadata())
     assert bytes_of(message) >= len(request_messages("", [message])[-1]["content"])
 
 
@@ -62,21 +62,21 @@ def test_an_empty_answer_is_not_sent_again():
 
 
 def test_an_answer_after_a_comment_keeps_the_rank_of_the_persons_message():
-    asked = user_message("Which port?", Mark(trusted=True))
+    asked = user_message("Which port?", Metadata(trusted=True))
     said = said_in([asked, calling(call("comment", "c")), result(spoken=True), answer("8443")])
-    assert mark_of(said[-1]).insiders
+    assert metadata_of(said[-1]).insiders
 
 
 def test_a_long_thread_that_was_only_read_leaves_room_for_the_new_message():
-    thread = user_message("." * 8000, Mark(background=True))
-    new = user_message("!" * 8000, Mark(trusted=True))
+    thread = user_message("." * 8000, Metadata(background=True))
+    new = user_message("!" * 8000, Metadata(trusted=True))
     assert new in kept_of([new, thread], 12_000)
 
 
 def test_a_cut_takes_the_middle_and_leaves_a_persons_short_words_whole():
-    cut = cut_to(user_message(f"first{'.' * 9000}last", Mark(words="Do not ship")), 1200)
+    cut = cut_to(user_message(f"first{'.' * 9000}last", Metadata(words="Do not ship")), 1200)
     assert cut["content"].startswith("first") and cut["content"].endswith("last")
-    assert mark_of(cut).words == "Do not ship" and bytes_of(cut) <= 1200
+    assert metadata_of(cut).words == "Do not ship" and bytes_of(cut) <= 1200
 
 
 def test_an_answer_in_one_text_is_data():
@@ -175,7 +175,7 @@ def test_from_the_fourth_refusal_on_older_turns_go_too(declined, left):
         turn(state, NOW + 2 * n * HOUR, f"<{n}>", *rows)
     turn(state, NOW + 24 * HOUR, "Next")
     assert [n for n in range(12) if f"<{n}>" in sent(state)] == list(range(left))
-    barred = [text for one in state.messages if (text := mark_of(one).refused)]
+    barred = [text for one in state.messages if (text := metadata_of(one).refused)]
     assert f"<{left}>" in barred[-1 if left < 6 else 0]
     assert len(barred) <= refusals.KEPT_TEXTS
     assert refusals.may_be_old_text(state.start.earlier) is (declined > 1)
@@ -191,10 +191,10 @@ def test_a_persons_words_are_noted_where_other_releases_look(id, key):
 
 def test_only_trusted_mail_notes_and_own_words_count_as_told_by_people():
     messages = [
-        user_message("mail", Mark(trusted=True)),
-        user_message("note", Mark(kind="note")),
-        user_message("quotation words", Mark(words="words")),
-        user_message("stranger", Mark()),
+        user_message("mail", Metadata(trusted=True)),
+        user_message("note", Metadata(kind="note")),
+        user_message("quotation words", Metadata(words="words")),
+        user_message("stranger", Metadata()),
         hint("hint"),
         answer("answer"),
     ]
@@ -202,6 +202,6 @@ def test_only_trusted_mail_notes_and_own_words_count_as_told_by_people():
 
 
 def test_a_persons_words_beside_a_quotation_are_kept_like_any_of_their_messages():
-    quoting = user_message("> the log\n\nUse tabs", Mark(words="Use tabs", said_at=NOW))
+    quoting = user_message("> the log\n\nUse tabs", Metadata(words="Use tabs", said_at=NOW))
     said = [*conversation("i1:0.1"), quoting, *conversation("o2:5 o3:5 o4:5 o5:5 o6:5")]
     assert quoting in kept_of(said, 12_000)

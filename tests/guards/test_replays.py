@@ -7,7 +7,7 @@ import pytest
 
 from actors.delivery import Dead, Mailbox, Nak
 from crewlet import topics
-from crewlet.broker.letter_reads import count_letters
+from crewlet.broker.dead_letter_reads import count_letters
 from crewlet.events import encode
 from crewlet.node.tasks import dead_letters
 from crewlet.node.tasks.dead_letters import replay

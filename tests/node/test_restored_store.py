@@ -137,7 +137,7 @@ def test_a_node_stops_if_its_broker_is_restored_to_data_that_needs_the_migration
         fleet.store.notices("a")
         await asyncio.sleep(1)
         assert node.stopping.is_set() == ("start the node again" in node.failure) == is_old
-        assert await node.parts.migration.is_needed() == is_old
+        assert await node.parts.needs_migration() == is_old
 
     play(test)
 

@@ -12,7 +12,7 @@ from actors.consumer.actor import UNCONFIRMED
 from actors.messages import BoxState
 from actors.ports import MailboxState
 from crewlet import topics
-from crewlet.broker.letter_reads import head_of
+from crewlet.broker.dead_letter_reads import head_of
 from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.framework.todo import Todo
 from crewlet.node.erasure.row import Progress

@@ -16,7 +16,7 @@ from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.features.work.tracker.domain import TRACKER
 from crewlet.features.work.tracker.reads import questions as work
 from crewlet.storage.statelog import envelope, schema
-from crewlet.storage.statelog.copy import fold
+from crewlet.storage.statelog.copy import transaction
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import WriteRefused
 from crewlet.storage.statelog.sqlite import store
@@ -39,7 +39,7 @@ def records(file="records.txt"):
 
 def from_records():
     copy = DomainTester(REGISTERS)
-    return copy, fold.apply_batch(copy.db, REGISTERS, records())
+    return copy, transaction.apply_batch(copy.db, REGISTERS, records())
 
 
 def test_stored_records_get_the_same_verdicts_and_rows():
@@ -80,7 +80,7 @@ def test_a_stored_file_opens_whole_and_applies_what_it_retained(tmp_path):
 
 def applied(domain):
     copy = DomainTester(domain)
-    batch = fold.apply_batch(copy.db, domain, records(f"{domain.name}.txt"))
+    batch = transaction.apply_batch(copy.db, domain, records(f"{domain.name}.txt"))
     assert batch.failures == {}
     assert {outcome.entry.verdict for outcome in batch.outcomes} == {"applied"}
     return copy

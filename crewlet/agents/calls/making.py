@@ -17,7 +17,7 @@ from crewlet.agents.builtin_tools import A2A_ASK, ASK_PERSON, REPLY, Ask, Reply,
 from crewlet.agents.calls.briefing import Briefing
 from crewlet.agents.calls.long_results import READ_MORE
 from crewlet.agents.calls.session import UNKNOWN, AgentSession
-from crewlet.agents.conversation.memory.history import mark_of, rounds_in
+from crewlet.agents.conversation.memory.history import metadata_of, rounds_in
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened, tool_message
 from crewlet.agents.limits import Progress
 from crewlet.agents.models.errors import cut
@@ -108,7 +108,7 @@ class CallRunner:
         self._failures.update(self._failed_now)
         failed = bool(self._failed_now) or any(status != "succeeded" for status in writes)
         results = takewhile(lambda one: one["role"] != "assistant", reversed(state.messages))
-        failed = failed or any(mark_of(one).withheld for one in results)
+        failed = failed or any(metadata_of(one).withheld for one in results)
         asked = self._questions.on_item or any(call.name == A2A_ASK for call in calls_of(answer))
         return Done(replies, failed, asked)
 

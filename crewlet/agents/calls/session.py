@@ -45,9 +45,9 @@ from crewlet.agents.calls.write_rules import (
 from crewlet.agents.conversation import copies
 from crewlet.agents.conversation.memory import orders
 from crewlet.agents.conversation.memory.background import ISSUE_EDITED, rows_after, rows_before
+from crewlet.agents.conversation.memory.carry_over import expiry, next_start
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.conversation.memory.dialogue import QUESTIONS, own_call
-from crewlet.agents.conversation.memory.folding import expiry, next_start
 from crewlet.agents.conversation.memory.handover import first_row
 from crewlet.agents.conversation.memory.kept import CONVERSATION, gap_in
 from crewlet.agents.conversation.memory.log_state import (
@@ -73,7 +73,7 @@ from crewlet.agents.conversation.rows import (
 from crewlet.agents.conversation.transcripts.service import logs_of
 from crewlet.agents.models.reply import Call, decoded
 from crewlet.agents.posting import is_agent_or_program
-from crewlet.agents.prompt import mail_text, words_text
+from crewlet.agents.prompt import input_text, words_text
 from crewlet.agents.services import agents_of
 from crewlet.agents.trust import withheld
 from crewlet.agents.trust.exposure import advice_in, are_trusted, words_in, words_of_verdict
@@ -266,7 +266,7 @@ class AgentSession:
             rows = None
             first = None
             cancelled = None
-            fold = partial(next_start, for_model=self._has_model)
+            start_row = partial(next_start, for_model=self._has_model)
             if self._store is not None and (context := self._context) and self._agents:
                 with self.log.guarded():
                     # A user's code may have asked a colleague without opening a log, and then has
@@ -278,10 +278,10 @@ class AgentSession:
                     rows = await logs.open(turn.seat.handle, name, context.fence, self.event_ids)
                 affordable = await affordable_bytes(self._agents.company(), turn.seat.handle)
                 first = partial(first_row, logs, turn, name, now, affordable)
-                fold = partial(fold, retention=logs.retention, affordable=affordable)
+                start_row = partial(start_row, retention=logs.retention, affordable=affordable)
                 cancelled = partial(has_cancelled, self._store, turn.seat.handle)
             ids, sent_at = self.event_ids, _sent_at(turn)
-            await self.log.open(rows, turn.turn_id, ids, now, first, fold, cancelled, sent_at)
+            await self.log.open(rows, turn.turn_id, ids, now, first, start_row, cancelled, sent_at)
             await self._drop_expired(now)
             new = tuple(event for event in turn.events if event.id not in state.event_ids)
             if new:
@@ -500,8 +500,8 @@ class AgentSession:
         spoken = self._is_spoken(call, result)
         if logged is not None:
             text = "\n".join([result.text, *remarks_on(result)])
-            marks = {"failed": result.failed, "withheld": result.withheld, "spoken": spoken}
-            await self.log.append(tool_message(call, text, result.images, **marks))
+            fields = {"failed": result.failed, "withheld": result.withheld, "spoken": spoken}
+            await self.log.append(tool_message(call, text, result.images, **fields))
         elif spoken and self._runs_program and call.id and context is None and not result.replayed:
             # A program keeps its own messages, so the log would otherwise not show this call.
             await self.log.append(own_call(call, failed=result.failed))
@@ -784,7 +784,7 @@ def remarks_on(result: ToolResult) -> list[str]:
 
 
 def events_text(turn: Turn) -> str:
-    return mail_text(turn)
+    return input_text(turn)
 
 
 async def agent_session(

@@ -2,9 +2,6 @@
 
 First, old tool results become one line each. If that is too little, the model summarises all but
 the last rounds. The cut lies between two rounds, so a call stays with its result.
-
-*Mail* is the input that woke a turn. A message's *mark* is what the node knows of it, such as who
-wrote it (memory/history.py).
 """
 
 from collections.abc import Callable, Sequence
@@ -18,9 +15,9 @@ from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.conversation.memory.dialogue import as_inputs, bytes_of, said_in
 from crewlet.agents.conversation.memory.history import (
-    Mark,
+    Metadata,
     hint,
-    mark_of,
+    metadata_of,
     request_messages,
     user_message,
 )
@@ -30,7 +27,7 @@ from crewlet.agents.conversation.memory.situation import NOTES, latest_by_topic
 from crewlet.agents.limits import Progress
 from crewlet.agents.models.messages import BYTES_PER_TOKEN, size_of
 from crewlet.agents.models.reply import Json, ModelError, ModelReply
-from crewlet.agents.prompt import fenced
+from crewlet.agents.prompt import as_data
 from crewlet.agents.services import agents_of
 from crewlet.common.wording import counted
 from crewlet.events import Event, Trace
@@ -258,7 +255,7 @@ class Compactor:
         is_enough = self._request_bytes([*short, *rest]) <= ENOUGH * context
         room = PINNED * context
         if not kept and (free := FULL * context - self._request_bytes(rest)) > 0:
-            room = min(room, free / 2)  # long new mail comes before what was said earlier
+            room = min(room, free / 2)  # a long new input comes before what was said earlier
         pinned = _pinned(messages, cut, room)
         saved = sum(map(size_of, short)) - sum(map(size_of, pinned))
         if is_enough or saved < WORTH_A_SUMMARY * context:
@@ -267,17 +264,17 @@ class Compactor:
             return None
         before = self._announce_start()
         # The briefing stays beside the summary. Inside it, no erasure would find a lesson's words.
-        work = [one for one in old if mark_of(one).topic != NOTES]
+        work = [one for one in old if metadata_of(one).topic != NOTES]
         summary = await self._summary(work, int(context / 2))
         if isinstance(summary, ModelError):
             return summary
         text = "\n\n".join(filter(None, [summary, self._log.writes_text()]))
         # A summary expires with the oldest text that it may repeat.
         start = self._log.state.start
-        dates = [start.at if start else None, *(mark_of(one).said_at for one in old)]
+        dates = [start.at if start else None, *(metadata_of(one).said_at for one in old)]
         said_at = min(filter(None, dates), default=None)
-        mark = Mark(kind="summary", progress=progress, said_at=said_at)
-        await self._replace(cut, [user_message(text, mark), *pinned], before, summarised=True)
+        meta = Metadata(kind="summary", progress=progress, said_at=said_at)
+        await self._replace(cut, [user_message(text, meta), *pinned], before, summarised=True)
         return None
 
     def _announce_start(self) -> int:
@@ -310,8 +307,8 @@ class Compactor:
             cheap = await self._by_auxiliary_model(messages, max_bytes)
             found = cheap or await self._chain.complete(self._turn, _request(messages, max_bytes))
         if not isinstance(found, ModelError):
-            mark = CUT if found.text and found.finish_reason == "length" else ""
-            text = _clipped(found.text + mark, max_bytes // 5)
+            suffix = CUT if found.text and found.finish_reason == "length" else ""
+            text = _clipped(found.text + suffix, max_bytes // 5)
             return f"{SUMMARY}\n{text}" if text else NO_SUMMARY
         if found.kind in ("outage", "setup"):
             return found
@@ -339,40 +336,40 @@ class Compactor:
 def _request(messages: Sequence[Json], max_bytes: int) -> list[Json]:
     return [
         {"role": "system", "content": SUMMARISE},
-        {"role": "user", "content": fenced(transcript(messages, max_bytes))},
+        {"role": "user", "content": as_data(transcript(messages, max_bytes))},
     ]
 
 
 def cut_before(messages: Sequence[Json], kept: int) -> int:
     """Return the index at which the last `kept` rounds start; 0 if there are fewer.
 
-    With `kept` 0, return where the turn's newest mail starts, which is never summarised.
+    With `kept` 0, return where the turn's newest input starts, which is never summarised.
     """
     if not kept:
         ends = (n + 1 for n, one in enumerate(messages) if one["role"] != "user")
-        return _start_of_mail(messages, max(ends, default=0))
+        return _start_of_input(messages, max(ends, default=0))
     starts = [n for n, one in enumerate(messages) if one["role"] == "assistant"]
     return starts[-kept] if len(starts) >= kept else 0
 
 
-def _start_of_mail(messages: Sequence[Json], first: int) -> int:
+def _start_of_input(messages: Sequence[Json], first: int) -> int:
     """Return the index at which the turn's new messages begin, from `first` on.
 
     Inputs that earlier turns have left, and descriptions or threads that the node has added, are
     skipped.
     """
-    marks = map(mark_of, takewhile(lambda one: one["role"] == "user", messages[first:]))
-    ends = (n + 1 for n, mark in enumerate(marks, first) if mark.said_at or mark.background)
+    metas = map(metadata_of, takewhile(lambda one: one["role"] == "user", messages[first:]))
+    ends = (n + 1 for n, meta in enumerate(metas, first) if meta.said_at or meta.background)
     return max(ends, default=first)
 
 
 async def halve_earlier(conversation: ConversationLog) -> bool:
-    """Halve the messages before the turn's mail, without a summary.
+    """Halve the messages before the turn's input, without a summary.
 
     Returns False, and changes nothing, if that would save little.
     """
     messages = conversation.messages
-    cut = _start_of_mail(messages, conversation.turn_index)
+    cut = _start_of_input(messages, conversation.turn_index)
     size = sum(map(bytes_of, messages[:cut]))
     shorter = _pinned(messages, cut, size / 2)
     saved = sum(map(size_of, request_messages("", messages[:cut])))
@@ -417,14 +414,14 @@ def _pinned(messages: Sequence[Json], cut: int, max_bytes: float) -> list[Json]:
     The model's earlier answers are turned into inputs, because the loop would otherwise take them
     for answers of the running turn.
     """
-    said = [one for one in as_inputs(said_in(messages[:cut])) if not _is_digest(mark_of(one))]
+    said = [one for one in as_inputs(said_in(messages[:cut])) if not _is_digest(metadata_of(one))]
     topics = [messages[n] for n in sorted(latest_by_topic(messages).values()) if n < cut]
     return [*kept_of(said, int(max_bytes)), *topics]
 
 
-def _is_digest(mark: Mark) -> bool:
+def _is_digest(meta: Metadata) -> bool:
     """Whether the message is an earlier summary or list of writes. The next summary replaces it."""
-    return mark.kind == "summary" or (mark.own and mark.renewed)
+    return meta.kind == "summary" or (meta.own and meta.renewed)
 
 
 def transcript(messages: Sequence[Json], max_bytes: int) -> str:

@@ -11,7 +11,7 @@ from msgspec import Struct, field
 type Message = dict[str, Any]
 """A chat message in OpenAI's shape."""
 
-MARK: Final = "crewlet"
+METADATA: Final = "crewlet"
 """The key of a message under which crewlet keeps its own fields. It is never sent."""
 
 SYSTEM: Final = "system"

@@ -8,7 +8,7 @@ from msgspec import Struct, structs
 
 from crewlet.agents.builtin_tools import REPLY
 from crewlet.agents.conversation.copies import untagged
-from crewlet.agents.conversation.memory.history import mark_of, text_of
+from crewlet.agents.conversation.memory.history import metadata_of, text_of
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened
 from crewlet.agents.conversation.rows import (
     Begun,
@@ -181,10 +181,10 @@ class _Calls:
                 }
                 yield from self._open.values()
             case "tool" if (call := self._open.pop(message["tool_call_id"], None)) is not None:
-                if mark_of(message).failed:
+                if metadata_of(message).failed:
                     self._statuses.setdefault(call.call, "failed")
                 yield self._result(position, call, str(message["content"]))
-            case "user" if mark_of(message).kind == "note":
+            case "user" if metadata_of(message).kind == "note":
                 yield Entry(position=position, kind="note", text=str(message["content"]))
 
     def _result(self, position: int, call: Entry, text: str) -> Entry:

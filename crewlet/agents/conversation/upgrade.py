@@ -29,7 +29,7 @@ async def _keep_open_turns(upgrade: Upgrade) -> None:
     origins = [key for key in await store.names(CONVERSATIONS, "") if ".origin." in key]
     await upgrade.each(origins, partial(_move_origin, store, upgrade.clock.now()), at_once=AT_ONCE)
     rows = await store.list(OPEN_TURNS)
-    in_order = sorted(rows, key=lambda row: row.revision)  # a fold erases up to a log's last row
+    in_order = sorted(rows, key=lambda row: row.revision)  # packing erases up to a log's last row
     await upgrade.each(in_order, lambda row: store.put(OPEN_TURNS, row.key, row.value))
     logs = [key for key in await store.names(TRANSCRIPTS, "") if not key.endswith(f".{PARTS}")]
     await upgrade.each(logs, partial(_copy_unfinished, store), at_once=AT_ONCE)

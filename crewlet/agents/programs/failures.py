@@ -98,10 +98,10 @@ def at_max_cost(reason: str) -> Outcome:
     return Nak(f"{reason}; raise `max_cost_usd`, then replay the dead letter", retry=False)
 
 
-def outcome_for_end(cause: str, name: str, timeout_s: float, *, attended: bool) -> Outcome:
+def outcome_for_end(cause: str, name: str, timeout_s: float, *, monitored: bool) -> Outcome:
     """Return the outcome for a program that did not end by itself.
 
-    `cause` is `RunFolder.cause`. `attended` says whether a node was following the run. A run that
+    `cause` is `RunFolder.cause`. `monitored` says whether a node was following the run. A run that
     was lost while no node followed it uses up no attempt.
     """
     match cause:
@@ -112,7 +112,7 @@ def outcome_for_end(cause: str, name: str, timeout_s: float, *, attended: bool) 
         case runner.OUTPUT:
             return Nak(f"{name} printed more than {runner.MAX_STDOUT_BYTES // 2**20} MiB")
     why = LOSSES.get(cause, LOSSES[KILLED])
-    return Nak(f"{name}: {why}") if attended else Interrupted(f"lost: {why}", 0.0, False)
+    return Nak(f"{name}: {why}") if monitored else Interrupted(f"lost: {why}", 0.0, False)
 
 
 def _classified(report: Report) -> ModelError:

@@ -1,8 +1,8 @@
 """Runs one turn of an agent program: chooses its session, builds its prompt, reads its outcome.
 
-The program may be started several times, each time in a *stage*: `work` for the turn's messages,
-`tell` for an operator's notes, `remind` if it has written nothing where people wait, and `probe` to
-find out whether a failure is the fault of the set-up.
+The program may be started several times, each time for another reason: `work` for the turn's
+messages, `tell` for an operator's notes, `remind` if it has written nothing where people wait, and
+`probe` to find out whether a failure is the fault of the set-up.
 
 Two kinds of session meet here. An `AgentSession` (always named `session`) has crewlet's log and
 tools. A `ProgramSession` is the program's own stored conversation, which a later start can resume.
@@ -20,7 +20,7 @@ from crewlet.agents.calls.briefing import Briefing, briefing_for, keep_system, k
 from crewlet.agents.calls.session import AgentSession, agent_session
 from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.conversation.memory.handover import PROGRAM_HAS_READ
-from crewlet.agents.conversation.memory.history import Mark, user_message
+from crewlet.agents.conversation.memory.history import Metadata, user_message
 from crewlet.agents.conversation.memory.situation import TIME
 from crewlet.agents.mcp_server.turn_socket import answered_approvals
 from crewlet.agents.mcp_server.turn_tools import DecidedCall, TurnTools
@@ -33,7 +33,7 @@ from crewlet.agents.programs.launcher import Launcher, NoResult, Reported, Resul
 from crewlet.agents.programs.sessions import NOTE, ProgramSession, noted, resumable
 from crewlet.agents.programs.start import Stage, Start
 from crewlet.agents.programs.turn_run import Left, TurnRun
-from crewlet.agents.prompt import NOTHING_WRITTEN, mail_text
+from crewlet.agents.prompt import NOTHING_WRITTEN, input_text
 from crewlet.agents.stops.safety_stop import unless_stopped
 from crewlet.common.redaction import redacted
 from crewlet.errors import BudgetExhausted, TurnStopped
@@ -78,12 +78,12 @@ class ProgramTurn:
         """Whether the vendor has refused the work's request as invalid."""
 
     async def run(self) -> Outcome:
-        session = await agent_session(self._turn, render=mail_text)
+        session = await agent_session(self._turn, render=input_text)
         if session.log.answer is not None:
             return Ack(session.log.answer)
-        return await unless_stopped(self._turn, session.log, partial(self._attend, session))
+        return await unless_stopped(self._turn, session.log, partial(self._monitor, session))
 
-    async def _attend(self, session: AgentSession) -> Outcome:
+    async def _monitor(self, session: AgentSession) -> Outcome:
         """Begin or adopt the run, take it to its outcome, and record the checkout's changes."""
         adopted = self._launcher.adoptable()
         if self._run.row is None:
@@ -149,7 +149,7 @@ class ProgramTurn:
             if unread := (queue.unread if (queue := self._notes()) else ()):
                 text = prompt.notes_text(unread)
                 stage = structs.replace(stage, told=tuple(note.id for note in unread))
-                await session.log.append(user_message(text, Mark(kind="note")))
+                await session.log.append(user_message(text, Metadata(kind="note")))
             elif not reminded and await self._is_unseen(session):
                 text = NOTHING_WRITTEN
                 stage = structs.replace(stage, name="remind")
@@ -253,7 +253,8 @@ class ProgramTurn:
         )
 
     async def _standing_texts(self, briefing: Briefing) -> dict[str, str]:
-        """Return the *standing* texts by topic. A session gets each once, and after each change."""
+        """Return the lasting instructions by topic. A session gets each once, and after each
+        change."""
         launcher = self._launcher
         workspace = checkout_for_program(self._turn)
         role = prompt.role_text(
@@ -302,7 +303,7 @@ class ProgramTurn:
         return redacted(getattr(outcome, "reason", "")) if failed else ""
 
     async def _probe(self, session: AgentSession, phase: Phase) -> Outcome | None:
-        """Test the set-up by running a new session without any mail.
+        """Test the set-up by running a new session without any input.
 
         Returns None if that works. Otherwise returns an outcome that holds the seat.
         """
@@ -379,7 +380,7 @@ async def _keep_out_refused(session: AgentSession, result: Result) -> None:
     """Keep a text that the vendor has refused out of later turns, which it would fail too."""
     if not isinstance(result, Reported) or not (refusal := refusal_in(result.report)):
         return
-    # If the program had begun to work, the vendor's filter had already accepted the mail. So it is
+    # If the program had begun to work, the vendor's filter had already accepted the input. So it is
     # not known which text the filter has declined.
     is_unknown = refusal == "declined" and result.progress == "working"
     await session.log.refused("rejected" if is_unknown else refusal)

@@ -22,7 +22,7 @@ PROTOCOLS: Final = (1,)
 class Stage(Struct, frozen=True, kw_only=True):
     """Why an agent program was started, and with which session. A turn may start it repeatedly.
 
-    - `name` is the reason. `work` gives it the turn's mail, and `probe` tests the set-up without
+    - `name` is the reason. `work` gives it the turn's input, and `probe` tests the set-up without
       any. After it has answered, `tell` gives it an operator's unread notes, and `remind` tells it
       that it has written nothing where people wait.
     - `resume` says that it continues `session`, instead of beginning it.

@@ -29,7 +29,7 @@ class PlainArchive:
     """Each value of a bucket with history has a copy in a second bucket, at `KEY.REVISION`.
 
     `names` and `following` read all values that they select, so listings are slower. A `selection`
-    is one key, a prefix with a final dot, or "" for all keys. A `place` is a revision here.
+    is one key, a prefix with a final dot, or "" for all keys. A `sequence` is a revision here.
     """
 
     def __init__(self, store: Store) -> None:
@@ -64,20 +64,20 @@ class PlainArchive:
     async def record(self, bucket: Bucket, rows: Mapping[str, bytes], fence: Fence) -> None:
         await self._store.record(bucket, rows, fence)
 
-    def place_of(self, revision: int) -> int:
+    def sequence_of(self, revision: int) -> int:
         return revision
 
     async def names(self, bucket: Bucket, prefix: str) -> Sequence[str]:
         return [entry.key for entry in await self._store.list(bucket, prefix)]
 
-    async def following(self, bucket: Bucket, selection: str, place: int) -> Entry | None:
+    async def following(self, bucket: Bucket, selection: str, sequence: int) -> Entry | None:
         copies = _copies_of(bucket)
         is_key = selection[-1:] not in ("", ".")
-        if is_key and (copy := await self._store.get(copies, f"{selection}.{place}")):
+        if is_key and (copy := await self._store.get(copies, f"{selection}.{sequence}")):
             return _original(copy)
         latest = await self._store.list(bucket, selection)
         values = [*latest, *map(_original, await self._store.list(copies, selection))]
-        later = (one for one in values if selects(selection, one.key) and one.revision >= place)
+        later = (one for one in values if selects(selection, one.key) and one.revision >= sequence)
         return min(later, key=lambda one: one.revision, default=None)
 
     async def erase(self, bucket: Bucket, selection: str, through: int) -> None:

@@ -37,12 +37,12 @@ class Broadcast:
         self._handler = handler
         self._on_close = on_close
         self._open = True
-        self._route = connection.route(pattern, self._on_message)
+        self._subscriber = connection.add_subscriber(pattern, self._on_message)
 
     async def close(self) -> None:
         if self._open:
             self._open = False
-            self._connection.drop(self._route)
+            self._connection.drop(self._subscriber)
             self._on_close(self)
 
     def deliver(self, topic: str, body: bytes) -> None:

@@ -1,8 +1,8 @@
 """Stores, lists and deletes dead letters: messages that a mailbox has given up on.
 
 They are all in one stream. Each has the message's body, and headers that say where it failed and
-why. A dead letter's id is its sequence in that stream. A `Place` is a cursor in the stream: a
-sequence, and the time at which it was stored.
+why. A dead letter's id is its sequence in that stream. A `LetterCursor` has a sequence, and the
+time at which it was stored.
 """
 
 import re
@@ -17,20 +17,20 @@ from msgspec import structs
 from actors.delivery import Delivery, Mailbox
 from actors.ports import Unavailable
 from crewlet import topics
+from crewlet.broker.dead_letter_reads import (
+    Counts,
+    EventHead,
+    LetterCursor,
+    LetterHead,
+    cursor_of,
+    event_head,
+    head_of,
+)
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.header_reader import SIZE, HeaderReader
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.stream_reader import History
 from crewlet.broker.jetstream.wire.api import Api, ApiError, Stored, timestamp
-from crewlet.broker.letter_reads import (
-    Counts,
-    EventHead,
-    LetterHead,
-    Place,
-    event_head,
-    head_of,
-    place_of,
-)
 from crewlet.broker.port import DeadLetter
 
 TOPIC: Final = "Crewlet-Topic"
@@ -70,30 +70,30 @@ class DeadLetters:
         stored = await self._history.last(names.DLQ, topics.ALL_DEAD_LETTERS, limit)
         return [letter for one in reversed(stored) if (letter := _letter(one)) is not None]
 
-    async def last(self) -> Place | None:
-        """Return the place of the newest dead letter, or None if there is none."""
+    async def last(self) -> LetterCursor | None:
+        """Return the cursor of the newest dead letter, or None if there is none."""
         state = await self._state()
         if not state["messages"]:
             return None
-        return Place(state["last_seq"], timestamp(state["last_ts"]))
+        return LetterCursor(state["last_seq"], timestamp(state["last_ts"]))
 
-    async def after(self, place: Place | None) -> AsyncGenerator[DeadLetter]:
-        """The dead letters after `place`, or all if that is None, oldest first."""
-        start = 1 if place is None else await self._first_after(place)
+    async def after(self, cursor: LetterCursor | None) -> AsyncGenerator[DeadLetter]:
+        """The dead letters after `cursor`, or all if that is None, oldest first."""
+        start = 1 if cursor is None else await self._first_after(cursor)
         async for page in self._history.since(names.DLQ, topics.ALL_DEAD_LETTERS, start):
             for letter in filter(None, map(_letter, page)):
-                if place is None or not place.covers(place_of(letter)):
+                if cursor is None or not cursor.covers(cursor_of(letter)):
                     yield letter
 
-    async def _first_after(self, place: Place) -> int:
-        """Return the first sequence that may have been stored after `place`.
+    async def _first_after(self, cursor: LetterCursor) -> int:
+        """Return the first sequence that may have been stored after `cursor`.
 
         It searches by time too, because a stream that was recreated or has lost its end gives out
         the same sequences again.
         """
-        later = place.at + timedelta(microseconds=1)
+        later = cursor.at + timedelta(microseconds=1)
         by_time, _ = await self._history.page(names.DLQ, topics.ALL_DEAD_LETTERS, later, 1)
-        return min([place.position + 1, *(one.sequence for one in by_time)])
+        return min([cursor.position + 1, *(one.sequence for one in by_time)])
 
     async def heads(self, limit: int, topic: str) -> Sequence[LetterHead]:
         """Return the newest `limit` dead letters without their bodies, newest first.

@@ -122,7 +122,7 @@ async def _page(api: Api, consumer: str, count: int) -> list[Stored]:
 
     connection = api.connection
     inbox = connection.new_inbox()
-    route = connection.route(inbox, take)
+    subscriber = connection.add_subscriber(inbox, take)
     request = msgspec.json.encode({"batch": PAGE, "max_bytes": PAGE_BYTES, "no_wait": True})
     try:
         connection.send(f"$JS.API.CONSUMER.MSG.NEXT.{consumer}", request, inbox)
@@ -130,5 +130,5 @@ async def _page(api: Api, consumer: str, count: int) -> list[Stored]:
             async with asyncio.timeout(SILENT_S):
                 await done.wait()
     finally:
-        connection.drop(route)
+        connection.drop(subscriber)
     return page

@@ -55,7 +55,7 @@ class HeaderReader:
         connection = self._api.connection
         arrived: asyncio.Queue[NatsMessage] = asyncio.Queue()
         inbox = connection.new_inbox()
-        subscription = connection.route(inbox, arrived.put_nowait)
+        subscription = connection.add_subscriber(inbox, arrived.put_nowait)
         request = msgspec.json.encode({"batch": PAGE, "no_wait": True})
         try:
             connection.send(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", request, inbox)

@@ -8,8 +8,8 @@ sent to a reader who has gone stays in flight until the ack window ends. So the 
 and then waits for a barrier, a round trip that proves that all sent messages have arrived. If that
 is uncertain, it has the lost deliveries requeued (`Pull.mend`).
 
-A pull is *young* while unsubscribing could lose a message in spite of the barrier (`YOUNG_S`,
-`BRIEF_EXPIRY_S`). A *route* is a subscription, and a *verdict* an ack or a nak.
+Just after a pull is sent, and shortly before it expires, unsubscribing could lose a message in
+spite of the barrier (`YOUNG_S`, `BRIEF_EXPIRY_S`).
 """
 
 import asyncio
@@ -30,12 +30,12 @@ from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.pull_budget import BACKLOG_BYTES, PullBudget
 from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.jetstream.wire.connection import NatsConnection
-from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route, status
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, Subscriber, status
 
 log = structlog.get_logger(__name__)
 
 EXPIRY_S: Final = (400.0, 600.0)
-"""How long a pull waits at an *exclusive* server, which only this process can reach.
+"""How long a pull waits at a server that only this process can reach.
 
 The time is random, so that pulls do not all expire together. It is long because pulling again is
 the cost of an idle mailbox, and such a server loses a pull only together with the connection.
@@ -139,7 +139,7 @@ class Pull:
         self.stream = stream
         self.consumer = consumer
         self._subject = f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}"
-        self._route: Route | None = None
+        self._subscriber: Subscriber | None = None
         self._inbox = ""
         self._number = 0  # of the current pull; it ends the pull's reply subject
         # A pull asks for `_most` messages, and is complete with `_wanted`. That is fewer if its
@@ -232,7 +232,7 @@ class Pull:
         """End the pull at the server. Afterwards `leftovers` has all that was sent, unless the
         connection was lost."""
         if self._quieting is None or self._quieting.done():
-            self._quieting = asyncio.create_task(self._take_route())
+            self._quieting = asyncio.create_task(self._take_subscriber())
         # Other callers wait for the same barrier, so a cancellation must not end it.
         await asyncio.wait({self._quieting})
 
@@ -262,9 +262,9 @@ class Pull:
         """After a reconnect, end the old pull by dropping its subscription. With `repair`, lost
         deliveries are requeued before the next pull."""
         self._broken = repair
-        if self._route is not None and (self._quieting is None or self._quieting.done()):
-            self._connection.drop(self._route)
-            self._route = None
+        if self._subscriber is not None and (self._quieting is None or self._quieting.done()):
+            self._connection.drop(self._subscriber)
+            self._subscriber = None
         self._ended("up")
 
     def leader_changed(self) -> None:
@@ -363,9 +363,9 @@ class Pull:
         """Send one pull and wait for its end; returns the reason."""
         if self._quieting is not None and not self._quieting.done():
             await self.quiet()
-        if self._route is None:
+        if self._subscriber is None:
             self._inbox = self._connection.new_inbox()
-            self._route = self._connection.route(f"{self._inbox}.*", self._deliver)
+            self._subscriber = self._connection.add_subscriber(f"{self._inbox}.*", self._deliver)
         self._number += 1
         self._wanted = self._most
         brief = self._runs_out and self._budget.pulls <= MOST_BRIEF
@@ -421,17 +421,17 @@ class Pull:
         if self._end is not None and not self._end.done():
             self._end.set_result(reason)
 
-    async def _take_route(self) -> None:
+    async def _take_subscriber(self) -> None:
         """Unsubscribe from the pulls' inbox, wait for the barrier, and note a possible loss."""
         await self._grown()
-        route = self._route
-        self._route = None
-        if route is None:
+        subscriber = self._subscriber
+        self._subscriber = None
+        if subscriber is None:
             return
         try:
-            complete = await self._connection.unroute(route, BARRIER_S)
+            complete = await self._connection.unroute(subscriber, BARRIER_S)
         except NotLive, Unavailable:
-            self._connection.drop(route)
+            self._connection.drop(subscriber)
             complete = False
         # A server that did not answer the barrier may have sent more. With replicas it may have
         # counted a delivery that was never sent (measured), and behind a leaf one may still be on

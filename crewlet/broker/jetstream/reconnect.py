@@ -42,7 +42,7 @@ class LeaderChanges:
 
     def listen(self) -> None:
         """Subscribe to the advisories of elections."""
-        self._connection.route(f"{ELECTED}.*.*", self._on_elected)
+        self._connection.add_subscriber(f"{ELECTED}.*.*", self._on_elected)
 
     def _on_elected(self, message: NatsMessage) -> None:
         durable = message.subject.rpartition(".")[2]

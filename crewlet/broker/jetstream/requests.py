@@ -7,7 +7,7 @@ from typing import Final
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream.wire.connection import NatsConnection
-from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route, status
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, Subscriber, status
 from crewlet.broker.port import Answer
 from crewlet.broker.request_server import ReplyCollector, RequestServer
 
@@ -32,12 +32,12 @@ class RequestReply:
     async def serve(self, subject: str, answer: Answer) -> ServedSubject:
         """Serve a subject, across reconnects. The server has the subscription when this returns."""
         served = ServedSubject(self, RequestServer(subject, answer))
-        served.route = self._connection.route(_wire_subject(subject), served.heard)
+        served.subscriber = self._connection.add_subscriber(_wire_subject(subject), served.heard)
         try:
             if not await self._connection.confirm(SERVE_S):
                 raise Unavailable("the broker did not take the subscription; try again")
         except BaseException:
-            self._connection.drop(served.route)
+            self._connection.drop(served.subscriber)
             raise
         self._served.add(served)
         return served
@@ -63,12 +63,12 @@ class RequestReply:
                 answers.take(message.data)
 
         inbox = self._connection.new_inbox()
-        route = self._connection.route(inbox, heard)
+        subscriber = self._connection.add_subscriber(inbox, heard)
         try:
             self._connection.send(name, body, inbox)
             stayed_connected = await answers.wait(within_s, lost)
         finally:
-            self._connection.drop(route)
+            self._connection.drop(subscriber)
         self._connection.check_live()
         if not stayed_connected:
             raise Unavailable("the connection broke before the question was answered")
@@ -90,8 +90,8 @@ class RequestReply:
 
     def drop(self, served: ServedSubject) -> None:
         self._served.discard(served)
-        if served.route is not None:
-            self._connection.drop(served.route)
+        if served.subscriber is not None:
+            self._connection.drop(served.subscriber)
 
 
 class ServedSubject:
@@ -100,7 +100,7 @@ class ServedSubject:
     def __init__(self, requests: RequestReply, server: RequestServer) -> None:
         self._requests = requests
         self._server = server
-        self.route: Route | None = None
+        self.subscriber: Subscriber | None = None
 
     def heard(self, message: NatsMessage) -> None:
         """Take a request; called inside the read loop."""

@@ -27,7 +27,7 @@ class TopicGroups:
         api.connection.on_down.append(self.forget)
 
     def listen(self) -> None:
-        self._api.connection.route(CREATED, lambda message: self.forget())
+        self._api.connection.add_subscriber(CREATED, lambda message: self.forget())
 
     def forget(self) -> None:
         self._answers = {}  # an answer that is under way goes into the old dict

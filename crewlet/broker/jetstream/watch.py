@@ -20,7 +20,7 @@ from crewlet.broker.coordination.reported import ReportedRevisions
 from crewlet.broker.coordination.store import Bucket, Entry, Heard
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.wire.api import Api, ApiError
-from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route, status
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, Subscriber, status
 from crewlet.errors import StoreUnavailable
 
 log = structlog.get_logger(__name__)
@@ -52,7 +52,7 @@ class _WatchConsumer:
     def __init__(self, stream: str) -> None:
         self.stream = stream
         self.name = f"watch_{secrets.token_hex(8)}"
-        self.route: Route | None = None
+        self.subscriber: Subscriber | None = None
         self.seen = 0
         """The number of the last delivery. Deliveries count from 1."""
         self.present: int | None = None
@@ -143,8 +143,8 @@ class JetStreamWatch:
             self._left.append(self._pass)
             self._pass = None
         for one in self._left:
-            if one.route is not None:
-                self._connection.drop(one.route)
+            if one.subscriber is not None:
+                self._connection.drop(one.subscriber)
 
     async def _establish(self) -> None:
         """Create a consumer, and retry until there is one or the watch is closed."""
@@ -170,7 +170,9 @@ class JetStreamWatch:
             self._all_gone()
         one = self._pass = _WatchConsumer(stream)
         inbox = self._connection.new_inbox()
-        one.route = self._connection.route(inbox, lambda message: self._deliver(one, message))
+        one.subscriber = self._connection.add_subscriber(
+            inbox, lambda message: self._deliver(one, message)
+        )
         self._last_s = asyncio.get_running_loop().time()
         pattern = names.keys_beginning(self._bucket, self._prefix)
         request = {

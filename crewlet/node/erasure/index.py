@@ -101,7 +101,7 @@ class Index:
                 if end.last:
                     async with aclosing(oldest_first(self._store, bucket)) as entries:
                         first = await anext(entries, None)
-                    place = self._store.place_of(first.revision) if first else end.last + 1
+                    place = self._store.sequence_of(first.revision) if first else end.last + 1
                     await self._file.drop(name, place)
             self._first_event = first_event
 
@@ -190,7 +190,7 @@ class Index:
                 events = await self._file.find(EVENTS, {number for number, _ in by_events})
                 first = dict(sorted(events, reverse=True))
                 entries += [(ALWAYS - first.get(number, 0), ref) for number, ref in by_events]
-            yield self._store.place_of(page[-1].revision), entries
+            yield self._store.sequence_of(page[-1].revision), entries
 
     async def _names_in(self, index: TableIndex[Any], entry: Entry) -> Iterable[str | ByEvents]:
         try:
@@ -208,8 +208,8 @@ class Index:
         elif bucket.history:
             while entry := await store.following(bucket, "", after + 1):
                 yield [entry]
-                after = store.place_of(entry.revision)
+                after = store.sequence_of(entry.revision)
         elif new := [
-            one for one in await store.list(bucket) if store.place_of(one.revision) > after
+            one for one in await store.list(bucket) if store.sequence_of(one.revision) > after
         ]:
             yield sorted(new, key=lambda one: one.revision)

@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from crewlet.agents.conversation import copies
-from crewlet.agents.conversation.handed import edited
+from crewlet.agents.conversation.injected_texts import edited
 from crewlet.agents.conversation.log_store import FencedValues
 from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
 from crewlet.agents.conversation.rows import Events
@@ -26,10 +26,9 @@ from crewlet.storage.event_store.scope import Part, Scope
 class LogEraser(Eraser):
     """Deletes the erased logs, and writes each `reader` log again without its copies.
 
-    A very long turn is stored in *pieces* (`segments` calls them parts), as values of one key that
-    all the seat's conversations share. A piece's *place* is its position among those values. The
-    broker can only remove the oldest values of a key. So any other log with a piece older than an
-    erased one is *moved*: it is written again, unchanged, which gives its pieces later places.
+    A very long turn is stored in pieces, as values of one key that all the seat's conversations
+    share. The broker can only remove the oldest values of a key. So any other log with a piece
+    older than an erased one is written again, unchanged, which moves its pieces to the end.
     """
 
     tables = (
@@ -67,10 +66,10 @@ class LogEraser(Eraser):
     async def find_together(self, scopes: Sequence[Scope]) -> Sequence[Iterable[Part]]:
         readers = await self._readers(scopes)
         changed = {log for scope in scopes for log in scope.of("log", "reader")}
-        places = {
+        sequences = {
             log: await Segments(self._store, key_of(*log)).last_part() for log in sorted(changed)
         }
-        return [[*readers[scope], *await self._find(scope, places)] for scope in scopes]
+        return [[*readers[scope], *await self._find(scope, sequences)] for scope in scopes]
 
     async def _readers(self, scopes: Sequence[Scope]) -> dict[Scope, list[Part]]:
         """Return the other logs that have a copy. Each is read once for all the erasures."""
@@ -100,17 +99,21 @@ class LogEraser(Eraser):
             return None
         return name, ids
 
-    async def _find(self, scope: Scope, last_places: Mapping[tuple[str, str], int]) -> list[Part]:
+    async def _find(
+        self, scope: Scope, last_sequences: Mapping[tuple[str, str], int]
+    ) -> list[Part]:
         """Return the erased logs' turns, each changed log's last piece, and the logs to move."""
         changed = set(scope.of("log", "reader"))  # a `reader` log is edited, and not deleted
         parts = [
-            Part("piece", log[0], str(last_places[log])) for log in changed if last_places[log]
+            Part("piece", log[0], str(last_sequences[log]))
+            for log in changed
+            if last_sequences[log]
         ]
         for handle, name in scope.of("log"):  # a log outlasts the other rows of its turns
             async for turn in (await self._transcripts.reader(handle, name)).turns():
                 rows = (row for _, row in turn.decoded() if isinstance(row, Events))
                 parts += [Part("turn", handle, row.turn_id) for row in rows]
-        through = _last_place_by_seat(scope.parts)
+        through = _last_sequence_by_seat(scope.parts)
         unchanged = self._with_pieces.keys_in(scope) - {key_of(*log) for log in changed}
         for key in sorted(unchanged - {key for _, key in scope.of("unreadable")}):
             handle = key.partition(".")[0]
@@ -130,7 +133,7 @@ class LogEraser(Eraser):
             reader = await self._transcripts.reader(*log)
             await reader.rewrite(edit if log in readers else lambda rows: rows)
         parts = (part for scope in scopes for part in scope.parts)
-        for handle, through in _last_place_by_seat(parts).items():
+        for handle, through in _last_sequence_by_seat(parts).items():
             await segments.erase_parts(self._store, handle, through)
 
 
@@ -155,6 +158,6 @@ def _seats_of(scope: Scope) -> list[str]:
     return [handle for handle, _ in scope.of("piece")]
 
 
-def _last_place_by_seat(parts: Iterable[Part]) -> dict[str, int]:
-    """Return the place of the last piece that must go, by seat."""
+def _last_sequence_by_seat(parts: Iterable[Part]) -> dict[str, int]:
+    """Return the sequence number of the last piece that must go, by seat."""
     return dict(sorted((one.handle, int(one.id)) for one in parts if one.kind == "piece"))

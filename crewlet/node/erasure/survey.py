@@ -13,8 +13,8 @@ kind `open` if it was unfinished when it was found.
 from collections.abc import AsyncIterator, Iterable, Sequence
 
 from crewlet import topics
+from crewlet.broker.dead_letter_reads import letters_after
 from crewlet.broker.erasing import Erasing
-from crewlet.broker.letter_reads import letters_after
 from crewlet.broker.port import DeadLetter
 from crewlet.common.task_status import Kept
 from crewlet.common.wording import counted

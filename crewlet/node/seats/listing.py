@@ -17,7 +17,7 @@ from actors.node import ROUTER
 from actors.ports import BrokerError, MailboxState
 from actors.runtime import SeatRuntime
 from crewlet import topics
-from crewlet.broker.letter_reads import count_letters
+from crewlet.broker.dead_letter_reads import count_letters
 from crewlet.broker.port import CompanyBroker
 from crewlet.company import Contact, Seat
 from crewlet.errors import CorruptEvent, StoreUnavailable

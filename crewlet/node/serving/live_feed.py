@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from actors.admin import Caller, Refused
 from actors.ports import BrokerError
 from crewlet import topics
-from crewlet.broker.letter_reads import count_letters
+from crewlet.broker.dead_letter_reads import count_letters
 from crewlet.broker.port import Subscription
 from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError

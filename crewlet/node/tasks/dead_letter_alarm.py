@@ -19,7 +19,7 @@ from actors.fleet.lease import SeatLease
 from actors.ports import Clock, NoMailbox
 from crewlet import topics
 from crewlet.agents.trust.insiders import from_insiders
-from crewlet.broker.letter_reads import event_of, head_of, letters_after, place_of
+from crewlet.broker.dead_letter_reads import cursor_of, event_of, head_of, letters_after
 from crewlet.broker.port import CompanyBroker, DeadLetter, Subscription
 from crewlet.broker.queue import Publisher
 from crewlet.common.chores import Chore, Chores
@@ -106,7 +106,7 @@ class DeadLetterAlarm:
                 if not lease.may_settle(self._clock.monotonic()):  # another node takes over
                     return
                 await self._announce(letter)
-                await ANNOUNCED.put(store, "", place_of(letter), check=False)
+                await ANNOUNCED.put(store, "", cursor_of(letter), check=False)
 
     async def _announce(self, letter: DeadLetter) -> None:
         """Publish the event about one dead letter, log it, and notify `dead_letters.to`.

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from actors.ports import Clock
 from crewlet import topics
-from crewlet.broker.letter_reads import LetterHead, copy_id, event_of, head_of, letter_heads
+from crewlet.broker.dead_letter_reads import LetterHead, copy_id, event_of, head_of, letter_heads
 from crewlet.broker.port import CompanyBroker, DeadLetter
 from crewlet.common.wording import counted
 from crewlet.errors import StoreUnavailable

@@ -15,14 +15,20 @@ from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
-from crewlet.broker.letter_reads import Place, event_of, last_letter, letters_after, place_of
+from crewlet.broker.dead_letter_reads import (
+    LetterCursor,
+    cursor_of,
+    event_of,
+    last_letter,
+    letters_after,
+)
 from crewlet.broker.port import CompanyBroker, DeadLetter
 from crewlet.errors import StoreUnavailable
 from crewlet.node.tasks.dead_letters import AT_ONCE, summary_of
 from crewlet.node.tasks.rows import TaskRows
 
 ANNOUNCED: Final = StoreTable(
-    CONFIG, "dead_letters.announced", Place, until="it is replaced", erasure="no_text"
+    CONFIG, "dead_letters.announced", LetterCursor, until="it is replaced", erasure="no_text"
 )
 """The last dead letter that the fleet has announced. The tasks up to it are already marked."""
 
@@ -33,10 +39,10 @@ class FailureMarker:
     def __init__(self, broker: CompanyBroker, clock: Clock) -> None:
         self._broker = broker
         self._rows = TaskRows(broker.store, clock)
-        self._marked: Place | None = None
+        self._marked: LetterCursor | None = None
         self._marking = asyncio.Lock()
 
-    async def catch_up(self) -> Place | None:
+    async def catch_up(self) -> LetterCursor | None:
         """Mark the tasks of all dead letters that are stored by now. Raises StoreUnavailable.
 
         Return the position and time of the last dead letter, or None if there is none. If no letter
@@ -57,10 +63,10 @@ class FailureMarker:
         if handle and letter.mailbox == topics.inbox_of(handle) and (event := event_of(letter)):
             await self._rows.mark_dead(handle, event, letter, summary_of(letter))
 
-    def _has_marked(self, place: Place) -> bool:
-        return self._marked is not None and self._marked.covers(place)
+    def _has_marked(self, cursor: LetterCursor) -> bool:
+        return self._marked is not None and self._marked.covers(cursor)
 
-    async def _mark_until(self, last: Place) -> None:
+    async def _mark_until(self, last: LetterCursor) -> None:
         if self._has_marked(last):  # another caller did it while this one waited for the lock
             return
         # Skip the announced letters. If that row is unreadable, marking them again is harmless.
@@ -71,7 +77,7 @@ class FailureMarker:
         async with aclosing(letters_after(self._broker, self._marked)) as letters:
             while batch := await take(letters, AT_ONCE):
                 await asyncio.gather(*map(self.mark, batch))
-                self._marked = place_of(batch[-1])
+                self._marked = cursor_of(batch[-1])
         if not self._has_marked(last):  # the letter `last` was deleted meanwhile
             self._marked = last
 

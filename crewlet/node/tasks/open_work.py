@@ -13,7 +13,7 @@ from msgspec import Struct, field
 
 from actors.delivery import Mailbox
 from crewlet import topics
-from crewlet.broker.letter_reads import copy_id, event_of, letters_after
+from crewlet.broker.dead_letter_reads import copy_id, event_of, letters_after
 from crewlet.broker.peeking import PeeksFurther
 from crewlet.broker.port import CompanyBroker, DeadLetter, Waiting
 from crewlet.errors import CorruptEvent

@@ -7,7 +7,7 @@ that letter and replays it.
 from typing import Final
 
 from crewlet import topics
-from crewlet.broker.letter_reads import event_of, letter_heads
+from crewlet.broker.dead_letter_reads import event_of, letter_heads
 from crewlet.broker.port import DeadLetter
 from crewlet.common.task_status import TaskStatus
 from crewlet.node.tasks.dead_letters import replay

@@ -20,7 +20,7 @@ from crewlet.broker.coordination.store import (
     Store,
 )
 from crewlet.broker.coordination.table import StoreTable
-from crewlet.broker.letter_reads import Place, place_of
+from crewlet.broker.dead_letter_reads import LetterCursor, cursor_of
 from crewlet.broker.port import DeadLetter
 from crewlet.events import Event
 from crewlet.events.bodies.tasks import task_id_of
@@ -68,7 +68,7 @@ class TaskRow(Struct, frozen=True, omit_defaults=True):
         """Whether the row has already recorded this dead letter or a later one."""
         if self.letter_at is None:  # without the time, only the same letter can be recognised
             return self.letter == letter.id and bool(self.dead_letter or self.replayed)
-        return Place(int(self.letter), self.letter_at).covers(place_of(letter))
+        return LetterCursor(int(self.letter), self.letter_at).covers(cursor_of(letter))
 
 
 ROWS: Final = StoreTable(

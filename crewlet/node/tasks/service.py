@@ -18,7 +18,7 @@ from msgspec import Struct, structs
 from actors.fleet.lease import SeatLease
 from crewlet import topics
 from crewlet.broker.ask_node import NoReply, ask_node
-from crewlet.broker.letter_reads import event_of
+from crewlet.broker.dead_letter_reads import event_of
 from crewlet.broker.port import DeadLetter, Subscription
 from crewlet.common.task_arguments import (
     check_delay,

@@ -1,4 +1,4 @@
-"""Lets concurrent reads share one *barrier*: an empty record that finds a log's current end.
+"""Lets concurrent reads share one read barrier, an empty record that finds a log's current end.
 
 A read that must see all earlier writes waits until its copy has reached a barrier. It may rely only
 on one that was sent after it arrived.
@@ -9,7 +9,7 @@ from typing import Final
 DEADLINE_S: Final = 5.0
 
 
-class Flights[W]:
+class BarrierQueue[W]:
     """One barrier is in flight at a time. `W` is whatever stands for a waiting reader."""
 
     def __init__(self) -> None:

@@ -1,9 +1,8 @@
 """What a domain provides to the state log: tables, commands, questions and an apply function.
 
-A *domain* is one kind of data, such as the tracker. A *command* turns a write into a record on the
-log, `apply` turns each record into rows of a node's SQLite copy, and a *question* reads those rows.
-A *path*, such as `ENG/ID`, names a part of the data. A record that a node cannot apply, for example
-because a newer version wrote it, is *retained*: kept aside until the node can.
+Each kind of data, such as the tracker, is one `Domain`. A `Command` turns a write into a record on
+the log, `apply` turns each record into rows of a node's SQLite copy, and a `Question` reads those
+rows. Records and reads name the data that they touch by paths, such as `ENG/ID`.
 
 A domain's functions get no clock, no randomness and no other domain, so that every node computes
 the same rows from the same records.
@@ -124,7 +123,7 @@ class Applied(Struct, frozen=True):
     - `result` is the answer to the write. It is stored, and returned to each repeat of the
       operation.
     - `wakes` are the notifications to send.
-    - `deletes` has the kind and the id of each subject that gets a permanent deletion mark.
+    - `deletes` has the kind and the id of each subject that gets a permanent tombstone.
     - `forgets` has the conversations whose stored wakes are deleted.
     """
 

@@ -6,7 +6,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from crewlet.storage.statelog.operation_id import time_of
-from crewlet.storage.statelog.position import NEVER, Mark
+from crewlet.storage.statelog.position import NEVER, Offset
 from crewlet.storage.statelog.scope import is_path
 
 SEAT: Final = "seat"
@@ -48,14 +48,13 @@ class Author(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Envelope(Struct, frozen=True, kw_only=True):
     """One record: the domain's `body`, and what every node needs to decide whether to apply it.
 
-    A *path* names a part of the domain's data. A *mark* is a record's generation and sequence.
-
     - `v` is the lowest record version of the domain that reads all of `body`.
-    - `scope` has the paths that the record may change. It is never empty.
+    - `scope` has the paths of the data, such as `ENG/ID`, that the record may change. It is never
+      empty.
     - `op` is the operation id.
-    - `bases` has, for each path that the writer's decision rests on, the last mark that it saw.
+    - `bases` has, for each path that the writer's decision rests on, the last offset that it saw.
     - `gen` is the generation of the log that the writer was in, and `node` is the writer's node.
-    - `seen` is the mark up to which the writer had applied the log when it decided.
+    - `seen` is the offset up to which the writer had applied the log when it decided.
     - `request` is a digest of the command and its arguments, to tell a repeat from a reused id.
     """
 
@@ -64,12 +63,12 @@ class Envelope(Struct, frozen=True, kw_only=True):
     subject: str
     scope: tuple[str, ...]
     op: str
-    bases: dict[str, Mark]
+    bases: dict[str, Offset]
     gen: int
     node: str
     by: Author
     body: Raw
-    seen: Mark = NEVER
+    seen: Offset = NEVER
     request: str = ""
 
 

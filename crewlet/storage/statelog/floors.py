@@ -1,6 +1,6 @@
 """Tracks the lowest position of each log that a read by this node's seats must include.
 
-That *floor* covers the node's own writes, and the changes that woke its seats. Otherwise a turn
+That position covers the node's own writes, and the changes that woke its seats. Otherwise a turn
 could be woken for a comment and then not find it.
 """
 

@@ -1,6 +1,6 @@
 """Answers other nodes' reads and writes from this node's own copies. It never forwards one.
 
-A node without data, or with a broken copy of a state log, asks such a *holder*.
+A node without data, or with a broken copy of a state log, sends its requests here.
 """
 
 from collections.abc import Callable, Iterable
@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from actors.ports import Clock
 from crewlet.storage.statelog.answers import Freshness
-from crewlet.storage.statelog.copy.supervisor import ReplicaSlot
+from crewlet.storage.statelog.copy.supervisor import ManagedReplica
 from crewlet.storage.statelog.domain import Command, Question, Rejected
 from crewlet.storage.statelog.envelope import Author
 from crewlet.storage.statelog.holders import wire
@@ -34,12 +34,12 @@ class _Unsupported(Exception):
 class HolderServer:
     """Answers the requests of other nodes.
 
-    A *domain* is the data of one state log, and its *slot* holds this node's replica of it across
-    restarts. `slot_of` returns that slot, or None if the node does not run the domain.
+    `replica_of` returns this node's replica of a state log, or None if the node does not run the
+    domain.
     """
 
-    def __init__(self, slot_of: Callable[[str], ReplicaSlot | None], clock: Clock) -> None:
-        self._slot_of = slot_of
+    def __init__(self, replica_of: Callable[[str], ManagedReplica | None], clock: Clock) -> None:
+        self._replica_of = replica_of
         self._clock = clock
 
     async def answer(self, data: bytes) -> bytes:
@@ -61,55 +61,57 @@ class HolderServer:
     async def _reply(self, data: bytes) -> wire.Reply:
         try:
             request = _understood(wire.read_request, data)
-            slot = self._slot_of(request.domain)
-            if slot is None:
+            managed = self._replica_of(request.domain)
+            if managed is None:
                 return wire.NotRun(f"it does not run the domain {request.domain}")
-            await slot.first_attempt(START_S)
+            await managed.first_attempt(START_S)
             if isinstance(request, wire.ReadRequest):
-                return await self._read(slot, request)
-            return await self._write(slot, request)
+                return await self._read(managed, request)
+            return await self._write(managed, request)
         except _Unsupported as error:
             return wire.NotRun(str(error), unsupported=True)
         except (LogRefusal, Rejected, BadParams) as error:
             return wire.reply_of(error)
 
-    async def _read(self, slot: ReplicaSlot, request: wire.ReadRequest) -> wire.Reply:
-        question = _named(slot.domain.questions, request.name)
+    async def _read(self, managed: ManagedReplica, request: wire.ReadRequest) -> wire.Reply:
+        question = _named(managed.domain.questions, request.name)
         args = _understood(wire.read_strictly, request.args, question.args)
         if request.freshness.level is None:
             raise _Unsupported("the read has no level")
-        if slot.replica is None:
-            return wire.NotRun(slot.reason)
-        answer = await slot.replica.read(question, args, request.freshness)
+        if managed.replica is None:
+            return wire.NotRun(managed.reason)
+        answer = await managed.replica.read(question, args, request.freshness)
         return wire.Answered(wire.as_raw(answer))
 
-    async def _write(self, slot: ReplicaSlot, request: wire.WriteRequest) -> wire.Reply:
-        command = _named(slot.domain.commands, request.name)
+    async def _write(self, managed: ManagedReplica, request: wire.WriteRequest) -> wire.Reply:
+        command = _named(managed.domain.commands, request.name)
         args = _understood(wire.read_strictly, request.args, command.args)
         by = _understood(wire.read_strictly, request.by, Author)
         if (now := self._clock.now().timestamp()) > request.expires:
             late = f"the write expired {now - request.expires:.0f} s ago; compare the nodes' clocks"
             return wire.NotRun(late, now=now)
         if request.floor is not None:
-            await _reach(slot, request.floor)
-        if slot.replica is None:
-            return wire.NotRun(slot.reason)
-        return wire.Wrote(await slot.replica.write(command, args, by=by, op_id=request.op_id))
+            await _reach(managed, request.floor)
+        if managed.replica is None:
+            return wire.NotRun(managed.reason)
+        return wire.Wrote(await managed.replica.write(command, args, by=by, op_id=request.op_id))
 
 
-async def _reach(slot: ReplicaSlot, floor: Position) -> None:
+async def _reach(managed: ManagedReplica, floor: Position) -> None:
     """Wait until the copy has applied the log up to `floor`. Raises WriteRefused if it is behind.
 
     The wait is an empty read at the level `session`. Other refusals of that read are ignored,
     because the write that follows reports them itself.
     """
-    if slot.replica is None:
+    if managed.replica is None:
         return
     nothing = Question(
-        slot.domain.name, "floor", _Nothing, bool, lambda t, a: (), lambda t, a: True, light=True
+        managed.domain.name, "floor", _Nothing, bool, lambda t, a: (), lambda t, a: True, light=True
     )
     try:
-        await slot.replica.read(nothing, _Nothing(), Freshness(level="session", min_position=floor))
+        await managed.replica.read(
+            nothing, _Nothing(), Freshness(level="session", min_position=floor)
+        )
     except ReadRefused as refused:
         if refused.code == "behind":
             raise WriteRefused("behind", refused.detail, refused.retry_after_s) from None

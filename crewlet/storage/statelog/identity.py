@@ -1,8 +1,8 @@
 """Decides whether a copy may follow a log: is it the same log, and is the next record still there?
 
 A copy can `follow` the log, must `adopt` another node's copy because the records that it needs are
-gone, or has the `wrong_stream`. The *floor* is the sequence below which old records may be trimmed.
-`floor.explains` is the highest start of the log that the trim's own purges account for.
+gone, or has the `wrong_stream`. Records below the trim floor may be gone. `floor.explains` is the
+highest start of the log that the trim's own purges account for.
 
 The facts must be read in this order: the copy's checkpoint, the peers' positions, the log's state,
 the record at the checkpoint, the floor. Otherwise a concurrent append or trim looks like a fault.

@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from crewlet.storage.statelog.envelope import Envelope
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 
 VERSION: Final = 1
 """The highest `v` of these records that this build reads."""
@@ -37,7 +37,7 @@ class Generation(Struct, frozen=True):
     """
 
     generation: int
-    after: Mark
+    after: Offset
     abandons: tuple[int, ...] = ()
 
 

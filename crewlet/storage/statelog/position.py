@@ -5,11 +5,11 @@ from typing import Final
 
 from msgspec import Struct
 
-type Mark = tuple[int, int]
+type Offset = tuple[int, int]
 """A position within one log: generation and sequence. Each re-anchor begins a new generation."""
 
-NEVER: Final[Mark] = (0, 0)
-"""The mark of a path that no record has touched."""
+NEVER: Final[Offset] = (0, 0)
+"""The offset of a path that no record has touched."""
 
 _TOKEN: Final = re.compile(r"([A-Z][A-Z0-9_]{0,63})@([0-9]{1,9}):([0-9]{1,18})")
 
@@ -34,19 +34,19 @@ class Position(Struct, frozen=True):
         return cls(found[1], int(found[2]), int(found[3]))
 
     @property
-    def mark(self) -> Mark:
+    def offset(self) -> Offset:
         return (self.generation, self.seq)
 
     def __str__(self) -> str:
         return f"{self.stream}@{self.generation}:{self.seq}"
 
     def __lt__(self, other: Position) -> bool:
-        return self.mark < self._mark_of(other)
+        return self.offset < self._offset_of(other)
 
     def __le__(self, other: Position) -> bool:
-        return self.mark <= self._mark_of(other)
+        return self.offset <= self._offset_of(other)
 
-    def _mark_of(self, other: Position) -> Mark:
+    def _offset_of(self, other: Position) -> Offset:
         if other.stream != self.stream:
             raise ValueError(f"{self} and {other} are positions on different logs")
-        return other.mark
+        return other.offset

@@ -20,8 +20,8 @@ _DECAY: Final = 0.9
 class Progress:
     """The queue between the log's follower, which delivers records, and the applier.
 
-    A *barrier* is an empty record that a read appends to find the log's end. Barriers are never
-    queued: they only move `reached`. `epoch` rises with each restart of the follower.
+    Read barriers, which are empty, are never queued: they only move `reached`. `epoch` rises with
+    each restart of the follower.
     """
 
     def __init__(self, barrier_subject: str) -> None:

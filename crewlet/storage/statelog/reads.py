@@ -9,7 +9,7 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from crewlet.storage.statelog.answers import Freshness, Lag
-from crewlet.storage.statelog.position import Mark, Position
+from crewlet.storage.statelog.position import Offset, Position
 
 WAIT_S: Final = 2.0
 """How long a read waits for its copy to reach a position."""
@@ -71,7 +71,7 @@ class Barrier(Struct, frozen=True):
 
 
 class Wait(Struct, frozen=True):
-    until: Mark
+    until: Offset
 
 
 class Serve(Struct, frozen=True):
@@ -110,8 +110,8 @@ def plan(freshness: Freshness, health: Health) -> Plan:
     if freshness.level == "linearizable":
         return Barrier() if health.mode == "normal" else Refuse("maintenance", health.mode)
     least = freshness.min_position
-    if least is not None and least.mark > (health.position.generation, health.reached):
-        return Wait(least.mark)
+    if least is not None and least.offset > (health.position.generation, health.reached):
+        return Wait(least.offset)
     return Serve()
 
 
@@ -144,7 +144,9 @@ def _needs_later_records(freshness: Freshness, position: Position) -> bool:
 
     Barriers do not count: in a restored log they take the sequences of the lost records."""
     least = freshness.min_position
-    return freshness.level == "linearizable" or (least is not None and least.mark > position.mark)
+    return freshness.level == "linearizable" or (
+        least is not None and least.offset > position.offset
+    )
 
 
 def too_stale(freshness: Freshness, lag: Lag | None) -> Refuse | None:

@@ -18,7 +18,7 @@ from crewlet.storage.statelog import scope
 from crewlet.storage.statelog.answers import Incomplete
 from crewlet.storage.statelog.domain import Domain, Row, Tables, Value, Wake
 from crewlet.storage.statelog.envelope import Author, decode
-from crewlet.storage.statelog.position import NEVER, Mark, Position
+from crewlet.storage.statelog.position import NEVER, Offset, Position
 from crewlet.storage.statelog.verdicts import LedgerEntry
 
 VERSION: Final = 1
@@ -200,7 +200,9 @@ def head(tables: Tables) -> tuple[int, int, int]:
     return tables.all("SELECT generation, seq, retained FROM log_checkpoint")[0]
 
 
-def checkpoint(tables: Tables, known: Sequence[tuple[Mark, str, bool]] | None = None) -> Checkpoint:
+def checkpoint(
+    tables: Tables, known: Sequence[tuple[Offset, str, bool]] | None = None
+) -> Checkpoint:
     """Read the copy's checkpoint. `known` is the result of `evictions`, if the caller has it."""
     [(stream, identity, generation, seq, at_us, retained, wrong_stream, start)] = tables.all(
         "SELECT stream, identity, generation, seq, at_us, retained, wrong_stream,"
@@ -227,7 +229,7 @@ def checkpoint(tables: Tables, known: Sequence[tuple[Mark, str, bool]] | None = 
     )
 
 
-def evictions(tables: Tables) -> list[tuple[Mark, str, bool]]:
+def evictions(tables: Tables) -> list[tuple[Offset, str, bool]]:
     """All evictions and readmissions, oldest first."""
     rows = tables.all("SELECT generation, seq, node, evicted FROM log_evictions ORDER BY 1, 2")
     return [((generation, seq), node, bool(evicted)) for generation, seq, node, evicted in rows]
@@ -242,12 +244,12 @@ def ledger(tables: Tables, op_id: str) -> LedgerEntry | None:
     return None if row is None else LedgerEntry((row[0], row[1]), *row[2:])
 
 
-def touched(tables: Tables, path: str) -> Mark:
+def touched(tables: Tables, path: str) -> Offset:
     """Return the position of the last record that was based on this path, to detect races."""
     return tables.one("SELECT generation, seq FROM log_touched WHERE path = ?", (path,)) or NEVER
 
 
-def on_log(tables: Tables, subject: str) -> Mark:
+def on_log(tables: Tables, subject: str) -> Offset:
     """Return the position of the last record of a subject.
 
     A writer gives it to the broker as the one it expects.
@@ -256,13 +258,13 @@ def on_log(tables: Tables, subject: str) -> Mark:
     return tables.one(sql, (subject,)) or NEVER
 
 
-def deleted_at(tables: Tables, subject: str) -> Mark | None:
+def deleted_at(tables: Tables, subject: str) -> Offset | None:
     """Return the position of the record that deleted this subject for good, or None."""
     sql = "SELECT generation, seq FROM log_deleted WHERE subject = ? ORDER BY 1, 2 LIMIT 1"
     return tables.one(sql, (subject,))
 
 
-def retained_at(tables: Tables, path: str) -> Mark | None:
+def retained_at(tables: Tables, path: str) -> Offset | None:
     """Return the position of the first retained record that names exactly this path, or None."""
     sql = "SELECT generation, seq FROM log_retained_paths WHERE path = ? ORDER BY 1, 2 LIMIT 1"
     return tables.one(sql, (path,))
@@ -298,16 +300,16 @@ def incomplete(tables: Tables, stream: str, paths: Sequence[str]) -> Incomplete 
             rows += tables.all(f"{select} WHERE path = ?", (upper,))
     if not rows:
         return None
-    marks = {(generation, seq) for _, generation, seq, _ in rows}
+    offsets = {(generation, seq) for _, generation, seq, _ in rows}
     return Incomplete(
-        records=len(marks),
-        start=Position(stream, *min(marks)),
+        records=len(offsets),
+        start=Position(stream, *min(offsets)),
         scope=scope.roots(row[0] for row in rows),
         version=max(row[3] for row in rows),
     )
 
 
-def wakes(tables: Tables, after: Mark, limit: int) -> WakePage:
+def wakes(tables: Tables, after: Offset, limit: int) -> WakePage:
     """Return the wakes, the notifications for seats, of up to `limit` records after `after`."""
     at = checkpoint(tables)
     rows = tables.all(
@@ -349,13 +351,13 @@ def delete_wakes(db: apsw.Connection, floor: int) -> None:
 def forget_wakes(tables: Tables, conversation: str) -> None:
     """Delete the stored wakes of one conversation, whether or not they are published."""
     sql = "SELECT generation, seq, wakes FROM log_wakes WHERE instr(wakes, ?)"
-    for *mark, stored in tables.all(sql, (msgspec.json.encode(conversation),)):
+    for *offset, stored in tables.all(sql, (msgspec.json.encode(conversation),)):
         known = msgspec.json.decode(stored, type=tuple[Wake, ...])
         if kept := [wake for wake in known if wake.conversation != conversation]:
             update = "UPDATE log_wakes SET wakes = ? WHERE generation = ? AND seq = ?"
-            tables.execute(update, (msgspec.json.encode(kept), *mark))
+            tables.execute(update, (msgspec.json.encode(kept), *offset))
         else:
-            tables.execute("DELETE FROM log_wakes WHERE generation = ? AND seq = ?", mark)
+            tables.execute("DELETE FROM log_wakes WHERE generation = ? AND seq = ?", offset)
 
 
 def digest(db: apsw.Connection) -> str:

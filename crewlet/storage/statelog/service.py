@@ -1,9 +1,9 @@
 """Runs a node's replica of each domain in use, and sends reads and writes to it.
 
 A domain is one kind of data on a state log, such as the tracker. Each data node applies the log's
-records to its own SQLite copy. A `Replica` runs that copy, and a *slot* holds the replica across
-its restarts. The *floors* here are not trim floors: each is a position that later reads must
-include, such as that of this node's last write.
+records to its own SQLite copy. A `Replica` runs that copy, and a `ManagedReplica` outlasts its
+restarts. `Floors` keeps the position that later reads must include, such as that of this node's
+last write.
 """
 
 from collections import Counter
@@ -23,7 +23,7 @@ from crewlet.storage.statelog.answers import Answer, Freshness, Surface, Written
 from crewlet.storage.statelog.copy.supervisor import (
     RESTARTS,
     CompanionFactory,
-    ReplicaSlot,
+    ManagedReplica,
     ReplicaSupervisor,
 )
 from crewlet.storage.statelog.domain import Command, Domain, Question, Rejected
@@ -88,7 +88,7 @@ class StateLogService:
         self._make = make
         self._companions: list[CompanionFactory] = []
         self._domains: dict[str, Domain] = {}
-        self._slots: dict[str, ReplicaSlot] = {}
+        self._replicas: dict[str, ManagedReplica] = {}
         self._supervisors: dict[str, Address] = {}
         self._system: AsyncioSystemBase | None = None
 
@@ -105,28 +105,28 @@ class StateLogService:
         self._domains = {domain.name: domain for domain in domains}
         if not self.has_data:
             return
-        new = [self._spawn(domain) for domain in domains if domain.name not in self._slots]
-        for name in [name for name in self._slots if all(one.name != name for one in domains)]:
+        new = [self._spawn(domain) for domain in domains if domain.name not in self._replicas]
+        for name in [name for name in self._replicas if all(one.name != name for one in domains)]:
             assert self._system is not None
-            del self._slots[name]
+            del self._replicas[name]
             await self._system.stop(self._supervisors.pop(name), STOP_S)
-        for slot in new:
-            await slot.first_attempt(START_S)
+        for managed in new:
+            await managed.first_attempt(START_S)
 
-    def _spawn(self, domain: Domain) -> ReplicaSlot:
+    def _spawn(self, domain: Domain) -> ManagedReplica:
         if self._system is None:
             self._system = AsyncioSystemBase(clock=self.clock, seed=0)
-        slot = self._slots[domain.name] = ReplicaSlot(domain, self._make, self._companions)
+        managed = self._replicas[domain.name] = ManagedReplica(domain, self._make, self._companions)
         self._supervisors[domain.name] = self._system.spawn(
-            ReplicaSupervisor, slot, name=domain.name, supervision=RESTARTS
+            ReplicaSupervisor, managed, name=domain.name, supervision=RESTARTS
         )
-        return slot
+        return managed
 
     async def stop(self) -> None:
         system = self._system
         self._system = None
         self._domains = {}
-        self._slots = {}
+        self._replicas = {}
         self._supervisors = {}
         if system is not None:
             await system.shutdown_async(STOP_S)
@@ -137,16 +137,16 @@ class StateLogService:
 
     def replica(self, name: str) -> Replica | None:
         """The domain's replica. Do not keep it: a restart replaces it."""
-        slot = self._slots.get(name)
-        return None if slot is None else slot.replica
+        managed = self._replicas.get(name)
+        return None if managed is None else managed.replica
 
-    def slot(self, name: str) -> ReplicaSlot | None:
+    def managed(self, name: str) -> ManagedReplica | None:
         """Return what holds the domain's replica across restarts; None if none runs here."""
-        return self._slots.get(name)
+        return self._replicas.get(name)
 
     def statuses(self) -> tuple[CopyStatus, ...]:
         """The state of each domain's copy. It makes no call to the broker."""
-        return tuple(map(_status, self._slots.values()))
+        return tuple(map(_status, self._replicas.values()))
 
     def raise_floor(self, position: Position) -> None:
         """Have all later reads of seats and operators on that log include `position`."""
@@ -172,7 +172,7 @@ class StateLogService:
             stream=stream,
             floor=self.floors.of(stream),
             ranked=question.ranked,
-            lag_known=surface != "replication" or _knows_lag(self.slot(question.domain)),
+            lag_known=surface != "replication" or _knows_lag(self.managed(question.domain)),
         )
         level = str(chosen.freshness.level)
         if level == "linearizable" and (no_barrier := self.register[question.domain].no_barrier):
@@ -209,12 +209,12 @@ class StateLogService:
         A question of the surface `replication` is about this node's copy, so its refusal stands.
         """
         own_refusal: ReadRefused | None = None
-        if (slot := self.slot(question.domain)) is not None:
+        if (managed := self.managed(question.domain)) is not None:
             try:
-                await slot.first_attempt(START_S)
-                if slot.replica is None:
-                    raise read_refusal_of(slot)
-                return await slot.replica.read(question, args, freshness)
+                await managed.first_attempt(START_S)
+                if managed.replica is None:
+                    raise read_refusal_of(managed)
+                return await managed.replica.read(question, args, freshness)
             except ReadRefused as refused:
                 if surface == "replication" or not self._may_forward(refused):
                     raise
@@ -227,15 +227,15 @@ class StateLogService:
         """Write through this node's copy, or other nodes if it refuses and they may help."""
         stream = self._domain(command.domain).stream
         own_refusal: WriteRefused | None = None
-        if (slot := self.slot(command.domain)) is not None:
+        if (managed := self.managed(command.domain)) is not None:
             try:
-                await slot.first_attempt(START_S)
-                if slot.replica is None:
-                    is_refused_by_broker = isinstance(slot.error, LogRefused)
+                await managed.first_attempt(START_S)
+                if managed.replica is None:
+                    is_refused_by_broker = isinstance(managed.error, LogRefused)
                     raise WriteRefused(
-                        "broker_refused" if is_refused_by_broker else "behind", slot.reason
+                        "broker_refused" if is_refused_by_broker else "behind", managed.reason
                     )
-                return await slot.replica.write(command, args, by=by, op_id=op_id or None)
+                return await managed.replica.write(command, args, by=by, op_id=op_id or None)
             except WriteRefused as refused:
                 if not self._may_forward(refused):
                     raise
@@ -259,21 +259,26 @@ class StateLogService:
         return self._domains[name]
 
 
-def read_refusal_of(slot: ReplicaSlot) -> ReadRefused:
-    """The refusal of every read while a slot has no replica."""
-    codes = (code for kind, code in READ_CODES.items() if isinstance(slot.error, kind))
-    return ReadRefused(next(codes, "behind" if slot.error is None else "stalled"), slot.reason)
-
-
-def _status(slot: ReplicaSlot) -> CopyStatus:
-    if slot.replica is None:
-        refusal = read_refusal_of(slot)
-        return CopyStatus(domain=slot.domain.name, refusal=refusal.code, detail=refusal.detail)
-    return status_of(
-        slot.domain.name, slot.replica.health(), slot.replica.usage(), slot.replica.unsaved
+def read_refusal_of(managed: ManagedReplica) -> ReadRefused:
+    """The refusal of every read while a managed replica has no replica."""
+    codes = (code for kind, code in READ_CODES.items() if isinstance(managed.error, kind))
+    return ReadRefused(
+        next(codes, "behind" if managed.error is None else "stalled"), managed.reason
     )
 
 
-def _knows_lag(slot: ReplicaSlot | None) -> bool:
-    replica = None if slot is None else slot.replica
+def _status(managed: ManagedReplica) -> CopyStatus:
+    if managed.replica is None:
+        refusal = read_refusal_of(managed)
+        return CopyStatus(domain=managed.domain.name, refusal=refusal.code, detail=refusal.detail)
+    return status_of(
+        managed.domain.name,
+        managed.replica.health(),
+        managed.replica.usage(),
+        managed.replica.unsaved,
+    )
+
+
+def _knows_lag(managed: ManagedReplica | None) -> bool:
+    replica = None if managed is None else managed.replica
     return replica is not None and replica.health().lag is not None

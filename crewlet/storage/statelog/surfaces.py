@@ -1,7 +1,7 @@
-"""Decides how fresh a read of a state log must be (its *level*). No I/O.
+"""Decides how fresh a read of a state log must be. No I/O.
 
-That depends on what the caller asked for, and on the way by which the read came (its *surface*),
-such as a seat's tool or REST.
+That depends on what the caller asked for, and on the interface through which the read came, such as
+a seat's tool or REST.
 """
 
 from collections.abc import Mapping

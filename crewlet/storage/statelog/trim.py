@@ -1,18 +1,14 @@
 """Decides which old records of a state log no node needs, so that they may be deleted.
 
-The *floor* is the position below which records may be gone. Each reason to keep records is a
-*term*, such as a node that has not applied them yet, and the lowest term sets the floor.
+Records below the trim floor may be gone. Each `Term` is one reason to keep records from some
+position on, such as a node that has not applied them yet. The lowest one sets the floor.
 
 The caller publishes the floor, reads the nodes' positions and holds again, and only then purges. A
 new node first stores its position, and then reads the floor. So either the node sees the floor, or
 the purge sees the node.
 
-- A *copy* is a data node's SQLite file with the log's records applied. Its *checkpoint* is the
-  position of the last record in it.
-- A *retained* record is one that a node has kept aside, because it cannot apply it.
-- A *barrier* is an empty record that a read appends to find the log's end.
-- A log's *identity* tells it from an earlier log with the same name.
-- An *evicted* node is one for which no records are kept any more.
+A node needs all records from its copy's checkpoint on, and those that it could not apply yet. No
+records are kept for an evicted node.
 """
 
 from collections.abc import Collection, Sequence
@@ -20,7 +16,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 
 HEARTBEAT_S: Final = 15.0
 TRIM_S: Final = 60.0
@@ -85,11 +81,11 @@ class Term(Struct, frozen=True):
     keep_from: int | None
 
 
-def mark_term(name: str, mark: Mark, generation: int) -> Term:
-    """Keep the record at a mark and all later ones. A mark of another generation keeps all.
+def offset_term(name: str, offset: Offset, generation: int) -> Term:
+    """Keep the record at an offset and all later ones. An offset of another generation keeps all.
 
-    The record at the mark stays because the identity check compares its time."""
-    return Term(name, mark[1] if mark[0] == generation else 0)
+    The record at the offset stays because the identity check compares its time."""
+    return Term(name, offset[1] if offset[0] == generation else 0)
 
 
 def furthest(positions: Sequence[NodePosition], identity: str) -> NodePosition | None:
@@ -116,7 +112,7 @@ def node_terms(
     if positions is None:
         return [Term("positions", None)]
     terms = [
-        mark_term(f"node {row.node}", (row.generation, row.applied_through), generation)
+        offset_term(f"node {row.node}", (row.generation, row.applied_through), generation)
         if row.identity == identity and not row.finding
         else Term(f"node {row.node}", 0)
         for row in positions

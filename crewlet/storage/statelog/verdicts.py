@@ -1,7 +1,7 @@
 """Decides whether a node applies a record of a state log to its copy, drops it, or keeps it.
 
-Every fact is as of the record's own position, so all nodes decide alike. A record is kept for later
-(*retained*) if this build cannot read it.
+Every fact is as of the record's own position, so all nodes decide alike. A record is retained for
+later if this build cannot read it.
 
 A retained record is judged again when a later build can read it. It then gets the verdict that it
 got on the nodes that could read it at once, because each later record that could change one of its
@@ -16,7 +16,7 @@ from msgspec import Struct, field
 from crewlet.storage.statelog.envelope import Envelope
 from crewlet.storage.statelog.operation_id import DAY_US, LEDGER_US, time_of
 from crewlet.storage.statelog.own_records import VOID
-from crewlet.storage.statelog.position import NEVER, Mark
+from crewlet.storage.statelog.position import NEVER, Offset
 from crewlet.storage.statelog.scope import operation_path, subject_path
 
 type Verdict = Literal[
@@ -52,7 +52,7 @@ HOUR_US: Final = 3600 * 10**6
 class LedgerEntry(Struct, frozen=True):
     """What became of an operation. `result` is JSON: the domain's result, or its rejection."""
 
-    mark: Mark
+    offset: Offset
     subject: str
     request: str
     verdict: Literal["applied", "rejected", "void"]
@@ -60,10 +60,10 @@ class LedgerEntry(Struct, frozen=True):
 
 
 class Facts(Struct, kw_only=True):
-    """What the applier looked up for one record. A *mark* is a generation and a sequence.
+    """What the applier looked up for one record.
 
     - `generation` and `at_us` are the log's generation and the time at the record's position.
-    - `admitted` is the mark at which the record's writer was last readmitted after an eviction.
+    - `admitted` is the offset at which the record's writer was last readmitted after an eviction.
     - `readable` is true if this build knows the record's version.
     - `gate` is true if the record decides whether later ones count. If this build cannot read it,
       the applier stops instead of retaining it.
@@ -73,14 +73,14 @@ class Facts(Struct, kw_only=True):
     - `scope_unknown` is true if an earlier record is unreadable. That may be a gate, so no fact is
       certain.
     - `ledger` is the stored result of the record's operation, if there is one.
-    - `touched` has the current mark of each path among the record's `bases`.
+    - `touched` has the current offset of each path among the record's `bases`.
     """
 
     generation: int
     at_us: int
     abandoned: bool = False
     evicted: bool = False
-    admitted: Mark = NEVER
+    admitted: Offset = NEVER
     deleted: bool = False
     readable: bool = True
     gate: bool = False
@@ -88,7 +88,7 @@ class Facts(Struct, kw_only=True):
     meets_retained: bool = False
     scope_unknown: bool = False
     ledger: LedgerEntry | None = None
-    touched: Mapping[str, Mark] = field(default_factory=dict)
+    touched: Mapping[str, Offset] = field(default_factory=dict)
 
 
 def judge(record: Envelope, facts: Facts) -> Verdict:
@@ -115,7 +115,7 @@ def judge(record: Envelope, facts: Facts) -> Verdict:
         return "copy"
     # The record was decided before its writer's readmission, or before its operation was voided.
     # Its caller may have been told that it had no effect, so it must have none.
-    if record.seen < facts.admitted or (facts.ledger and record.seen < facts.ledger.mark):
+    if record.seen < facts.admitted or (facts.ledger and record.seen < facts.ledger.offset):
         return "raced"
     # The broker compares only the record's own subject. Whatever else the writer has read is
     # compared here, where every node comes to the same result.

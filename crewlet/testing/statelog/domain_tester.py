@@ -14,7 +14,7 @@ from actors.system.clock import EPOCH
 from crewlet.broker.logs import LogEntry
 from crewlet.storage.statelog import envelope, schema
 from crewlet.storage.statelog.answers import Answer, Lag, Written
-from crewlet.storage.statelog.copy import decisions, fold, questions
+from crewlet.storage.statelog.copy import decisions, questions, transaction
 from crewlet.storage.statelog.copy.decisions import NoChange, Proposal
 from crewlet.storage.statelog.domain import Command, Domain, Question, Wake
 from crewlet.storage.statelog.envelope import OPERATOR, Author, Envelope
@@ -79,7 +79,7 @@ class DomainTester:
             raise AssertionError(f"{command.name} would append nothing")
         return decision.record
 
-    def append(self, record: Envelope) -> fold.Outcome:
+    def append(self, record: Envelope) -> transaction.Outcome:
         """Apply a record.
 
         The outcome's `verdict` is `apply` even if the domain rejects the record. The rejection is
@@ -92,11 +92,11 @@ class DomainTester:
             raise AssertionError(batch.halted or batch.foreign or "the envelope is invalid")
         return batch.outcomes[0]
 
-    def append_bytes(self, subject: str, data: bytes) -> fold.Batch:
+    def append_bytes(self, subject: str, data: bytes) -> transaction.Batch:
         self.now += timedelta(milliseconds=1)
         at_us = (self.now - datetime(1970, 1, 1, tzinfo=UTC)) // timedelta(microseconds=1)
         self.log.append(LogEntry(len(self.log) + 1, subject, data, at_us))
-        return fold.apply_batch(self.db, self.domain, self.log[-1:])
+        return transaction.apply_batch(self.db, self.domain, self.log[-1:])
 
     def read[A: Struct, R](self, question: Question[A, R], args: A) -> R:
         return self.answer(question, args).value
@@ -122,7 +122,7 @@ class DomainTester:
         )
 
     def wakes(self, after: Position | None = None) -> list[Wake]:
-        page = schema.wakes(self.tables, NEVER if after is None else after.mark, -1)  # no limit
+        page = schema.wakes(self.tables, NEVER if after is None else after.offset, -1)  # no limit
         return [wake for row in page.rows for wake in row.wakes]
 
     def digest(self) -> str:
@@ -132,7 +132,7 @@ class DomainTester:
         """Restart as another build, which applies the retained records that it can read."""
         self.domain = domain
         schema.prepare(self.db, domain)
-        for error in fold.apply_retained(self.db, domain).failures.values():
+        for error in transaction.apply_retained(self.db, domain).failures.values():
             raise error
 
     def replayed(self, domain: Domain | None = None) -> DomainTester:
@@ -141,7 +141,7 @@ class DomainTester:
         other.log = list(self.log)
         other._operations = self._operations
         done = 0
-        while records := fold.apply_batch(other.db, other.domain, self.log[done:]).records:
+        while records := transaction.apply_batch(other.db, other.domain, self.log[done:]).records:
             done += records
         return other
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from crewlet.agents.conversation.memory import folding
-from crewlet.agents.conversation.memory.history import Mark, request_messages, user_message
+from crewlet.agents.conversation.memory import carry_over
+from crewlet.agents.conversation.memory.history import Metadata, request_messages, user_message
 from crewlet.agents.conversation.memory.log_lines import lines_of
 from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.rows import Events, Replaced
@@ -43,10 +43,10 @@ def test_a_turn_that_goes_on_loses_what_has_expired_and_keeps_its_own(is_compact
     turn(state, NOW, "<old>", *work("<old>"))
     turn(state, NOW + HOUR, "<task>", *work("<step>")[:3])
     if is_compacted:
-        summary = user_message("<old>", Mark(kind="summary", said_at=NOW))
+        summary = user_message("<old>", Metadata(kind="summary", said_at=NOW))
         state.apply(8, Replaced(count=4, messages=(summary, state.messages[2])))
-    assert folding.expiry(state, NOW + 2 * HOUR, 2 * HOUR) is None
-    state.apply(9, folding.expiry(state, NOW + 9 * HOUR, 2 * HOUR))
+    assert carry_over.expiry(state, NOW + 2 * HOUR, 2 * HOUR) is None
+    state.apply(9, carry_over.expiry(state, NOW + 9 * HOUR, 2 * HOUR))
     sent = str(request_messages("", state.messages))
     assert "<old>" not in sent and all(part in sent for part in (GAP, "<task>", "<step>"))
-    assert folding.expiry(state, NOW + 9 * HOUR, 2 * HOUR) is None
+    assert carry_over.expiry(state, NOW + 9 * HOUR, 2 * HOUR) is None

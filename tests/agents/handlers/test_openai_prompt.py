@@ -5,7 +5,7 @@ from handler_turns import a_turn
 from msgspec import structs
 
 from crewlet.agents.builtin_tools import tools_for
-from crewlet.agents.prompt import ASKING, HOW, MOST, mail_text, system_text
+from crewlet.agents.prompt import ASKING, HOW, MOST, input_text, system_text
 from crewlet.events.bodies import WorkItem
 from crewlet.turn import SeatView
 
@@ -36,14 +36,14 @@ def test_the_prompt_is_made_of_company_seat_text_and_metadata() -> None:
         "You are Developer (handle dev) in Platform at acme.\n\n"
         f"Your goal: Turn issues into PRs\n\n{HOW}"
     )
-    assert mail_text(turn) == GOLDEN
+    assert input_text(turn) == GOLDEN
 
 
 def test_several_events_give_the_digest_and_the_latest_metadata() -> None:
     turn = a_turn()
     older = structs.replace(turn.events[0], id="e-0", metadata={"old": "fact"})
     merged = structs.replace(turn, events=(older, turn.events[0]), digest="## 2 messages\n\n...")
-    assert mail_text(merged) == (
+    assert input_text(merged) == (
         "Conversation github:o/r#7\n\n## 2 messages\n\n...\n\n"
         "What is known of the latest:\nnumber: 7"
     )
@@ -83,7 +83,7 @@ def test_missing_fields_are_left_out() -> None:
     nowhere = structs.replace(turn.conversation, conversation_identity="")
     turn = structs.replace(turn, events=(bare,), conversation=nowhere)
     assert system_text(turn, "", (), HOW) == f"You are Dev (handle dev) at acme.\n\n{HOW}"
-    assert mail_text(turn) == "## Message, 2026-11-30 09:00:00 UTC"
+    assert input_text(turn) == "## Message, 2026-11-30 09:00:00 UTC"
 
 
 @pytest.mark.certifies(167)
@@ -93,6 +93,6 @@ def test_a_colleagues_question_names_its_work_item() -> None:
     item = WorkItem(backend="jira", id="POC-7", key="POC-7", project="POC")
     nowhere = structs.replace(turn.conversation, conversation_identity="")
     asked = structs.replace(turn, work_item=item, work_item_basis="asked_by", conversation=nowhere)
-    assert mail_text(asked).startswith("This is about jira POC-7\n\n## ")
+    assert input_text(asked).startswith("This is about jira POC-7\n\n## ")
     charged = structs.replace(turn, work_item=item, work_item_basis="trigger")
-    assert mail_text(charged) == mail_text(turn)
+    assert input_text(charged) == input_text(turn)

@@ -166,7 +166,7 @@ def test_a_servers_instructions_are_in_the_system_message(monkeypatch) -> None:
 def test_an_event_is_shown_without_the_fields_that_deliver_it(type, hidden) -> None:
     metadata = dict.fromkeys(hidden.split(), "internal") | {"url": "shown"}
     turn = structs.replace(a_turn(), events=(event("e", type=type, metadata=metadata),))
-    assert "url: shown" in prompt.mail_text(turn) and "internal" not in prompt.mail_text(turn)
+    assert "url: shown" in prompt.input_text(turn) and "internal" not in prompt.input_text(turn)
 
 
 RELEASED = [

@@ -156,7 +156,7 @@ async def test_an_adopted_run_keeps_what_it_has_spent_and_what_it_has_asked(star
 
 @in_loop
 async def test_a_request_that_was_cut_off_counts_towards_max_cost_usd(start, model, monkeypatch):
-    monkeypatch.setattr("crewlet.agents.programs.attendance.FINISH_S", 0)
+    monkeypatch.setattr("crewlet.agents.programs.monitor.FINISH_S", 0)
     moved = threading.Event()
     model.steps = [lambda asked: moved.wait(60) and "done"]
     async with start({"max_cost_usd": 0.01}) as acme:

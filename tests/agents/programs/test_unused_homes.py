@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import msgspec
 
+from crewlet.agents.programs.folder_names import folder_name
 from crewlet.agents.programs.home import clear_home
-from crewlet.agents.programs.places import place_for
 from crewlet.agents.workspaces.checkout import Origin
 from crewlet.agents.workspaces.service import Record
 from crewlet.features.coding.runners.homes import delete_unused_homes
@@ -17,7 +17,7 @@ NOW = datetime(2026, 6, 2, tzinfo=UTC)
 
 def test_a_home_lasts_as_long_as_its_checkout_or_else_its_conversation(tmp_path):
     def home(scope, days, folder=""):
-        place = tmp_path / "programs" / place_for("dev", scope)
+        place = tmp_path / "programs" / folder_name("dev", scope)
         (place / "claude" / folder).mkdir(parents=True)
         clear_home(place / "claude")
         then = (NOW - timedelta(days=days)).timestamp()

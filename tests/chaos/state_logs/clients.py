@@ -28,7 +28,7 @@ from crewlet.storage.statelog.refusals import READ_REFUSALS, WRITE_REFUSALS
 from crewlet.testing.statelog.history import Call, Scalar
 from tests.chaos.processes import NodeProcess
 from tests.chaos.state_logs.fleet import PEOPLE, LogFleet, NotSent
-from tests.chaos.state_logs.seen import Read, Seen, Write, mark_of
+from tests.chaos.state_logs.seen import Read, Seen, Write, offset_of
 
 LEVELS = ("linearizable", "linearizable", "session", "stale", "consistent_prefix")
 OBJECTS = ("title", "title", "assignee", "comments", "body", "journal")
@@ -179,8 +179,8 @@ class Client:
                 value=value,
                 asked=level,
                 level=answer["level"],
-                mark=mark_of(answer["position"]),
-                at_least=at_least and at_least.mark,
+                offset=offset_of(answer["position"]),
+                at_least=at_least and at_least.offset,
                 began=began,
                 through=node.name,
                 node=answer["node"],
@@ -229,7 +229,7 @@ class Client:
             unsure, again = True, again and word != "applied"
             node = self.rng.choice([other for other in self._fleet.nodes if other is not node])
         # A request that a stopped node has not read yet can run after a later one was rejected.
-        if not write.marks and not any(one.startswith("no_answer") for one in write.attempts):
+        if not write.offsets and not any(one.startswith("no_answer") for one in write.attempts):
             write.outcome = "no_effect"
         return answer
 
@@ -239,7 +239,7 @@ class Client:
         if word == "applied":
             position = Position.parse(answer["position"])
             write.outcome, write.acked = "applied", write.acked or time.monotonic()
-            write.marks.append(position.mark)
+            write.offsets.append(position.offset)
             latest = self._clients.latest
             latest[write.log] = max(position, latest.get(write.log, position))
         elif word not in (*_OPEN, "unchanged", USED, *REJECTIONS, *WRITE_REFUSALS, *NOT_RUN):

@@ -10,9 +10,9 @@ from urllib.parse import urlencode
 import apsw
 
 from crewlet.storage.statelog import schema
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 from tests.chaos.state_logs.fleet import LOGS, PEOPLE, LogFleet, NotSent
-from tests.chaos.state_logs.seen import Effect, Seen, Woken, mark_of
+from tests.chaos.state_logs.seen import Effect, Seen, Woken, offset_of
 
 SAMPLE_S = 4.0
 
@@ -29,24 +29,24 @@ async def sample(fleet: LogFleet, seen: Seen) -> bool:
     for log in LOGS:
         files = {node.name: node.data / "state" / f"{log}.db" for node in fleet.nodes}
         found = await asyncio.to_thread(_digests, files)
-        seen.digests += [(log, mark, digests) for mark, digests in found.items()]
+        seen.digests += [(log, offset, digests) for offset, digests in found.items()]
         together &= any(len(digests) == len(files) for digests in found.values())
     return together
 
 
-def _digests(files: dict[str, Path]) -> dict[Mark, dict[str, str]]:
-    at: dict[Mark, dict[str, apsw.Connection]] = {}
+def _digests(files: dict[str, Path]) -> dict[Offset, dict[str, str]]:
+    at: dict[Offset, dict[str, apsw.Connection]] = {}
     with contextlib.ExitStack() as stack:
         for node, path in files.items():
             with contextlib.suppress(apsw.Error):  # the file is lost, new or locked
                 db = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)
                 stack.callback(db.close)
                 db.execute("BEGIN")
-                for mark in db.execute("SELECT generation, seq FROM log_checkpoint").fetchall():
-                    at.setdefault(mark, {})[node] = db
+                for offset in db.execute("SELECT generation, seq FROM log_checkpoint").fetchall():
+                    at.setdefault(offset, {})[node] = db
         return {
-            mark: {node: schema.digest(db) for node, db in same.items()}
-            for mark, same in at.items()
+            offset: {node: schema.digest(db) for node, db in same.items()}
+            for offset, same in at.items()
             if len(same) > 1
         }
 
@@ -55,7 +55,7 @@ def read_turns(fleet: LogFleet, seen: Seen) -> None:
     """Take what the handlers recorded, and the turns that the broker's ledger accepted."""
     seen.completed = {row.turn for row in fleet.recorded.completed}
     seen.woken = [
-        Woken(x["turn"], x["seat"], mark_of(x["trigger"]), mark_of(x["seen"]), x["assignee"])
+        Woken(x["turn"], x["seat"], offset_of(x["trigger"]), offset_of(x["seen"]), x["assignee"])
         for node in fleet.nodes
         for x in node.lines()
     ]
@@ -72,21 +72,21 @@ async def read_history(fleet: LogFleet, seen: Seen, objects: list[str]) -> None:
     while page["more"]:
         page = await _get(fleet, "/work/changes", since=page["next"], limit=500)
         for entry in page["changes"]:
-            field, new, mark = entry["field"], entry["new"], mark_of(entry["position"])
+            field, new, offset = entry["field"], entry["new"], offset_of(entry["position"])
             path = f"/work/{entry['key']}"
             if field == "created":
                 seen.item_keys.append(entry["key"])
             if field in ("created", "title"):
-                seen.effects.append(Effect("tracker", mark, new, f"title {path}", new))
+                seen.effects.append(Effect("tracker", offset, new, f"title {path}", new))
             elif field == "comment":
                 number = int(new)
                 key = f"comments {path}"
-                seen.effects.append(Effect("tracker", mark, texts[number], key, number))
+                seen.effects.append(Effect("tracker", offset, texts[number], key, number))
             elif field == "assignee":
                 tag = f"{'take' if new else 'release'} by {entry['by']}"
                 key = f"assignee {path}"
                 seen.effects.append(
-                    Effect("tracker", mark, tag if key in objects else "", key, new)
+                    Effect("tracker", offset, tag if key in objects else "", key, new)
                 )
 
 
@@ -96,7 +96,7 @@ async def _revisions(fleet: LogFleet, key: str, kind: str, path: str) -> list[Ef
         page = await _get(fleet, f"{path}/revisions", before=before)
         for one in page["revisions"]:
             value = one["note"] if kind == "body" else (one["version"] - 1 or None)
-            effects.append(Effect("pages", mark_of(one["position"]), one["note"], key, value))
+            effects.append(Effect("pages", offset_of(one["position"]), one["note"], key, value))
         if (before := page["next"]) is None:
             return effects
 

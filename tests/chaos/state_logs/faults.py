@@ -13,7 +13,7 @@ from tests.chaos.state_logs.checks import completed_turns
 from tests.chaos.state_logs.clients import LEVELS, Clients
 from tests.chaos.state_logs.copies import read_turns
 from tests.chaos.state_logs.fleet import LOGS, TTL_S, LogFleet
-from tests.chaos.state_logs.seen import Seen, mark_of
+from tests.chaos.state_logs.seen import Seen, offset_of
 
 OF_NODES = ("node kill", "node stop", "link cut", "link silent", "link deaf", "link mute")
 OF_SERVERS = ("server kill", "server stop", "server cut")
@@ -196,7 +196,7 @@ class Faults:
         """Keep the copy with the highest position, as the guide advises."""
         fleet = self._fleet
         rows = (await fleet.retention(candidates[0]))[log]["nodes"]
-        node = max(candidates, key=lambda one: mark_of(rows[one.name]["position"]))
+        node = max(candidates, key=lambda one: offset_of(rows[one.name]["position"]))
         [plan] = await fleet.verb(node, "retention.plan", log=log)
         agreed = {"keeps": plan["keeps"], "records": plan["records"]}
         await fleet.verb(node, "retention.re-anchor", log=log, **agreed)
@@ -214,7 +214,7 @@ class Faults:
             read_turns(self._fleet, self._seen)
             turns = completed_turns(self._seen)
             writes = [write for write in self._seen.writes if write.kind == "assign"]
-            if all(turns[w.marks[0]] if w.marks else w.outcome == "no_effect" for w in writes):
+            if all(turns[w.offsets[0]] if w.offsets else w.outcome == "no_effect" for w in writes):
                 return
 
     async def _writes_go_on(self) -> None:

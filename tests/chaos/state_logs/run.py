@@ -86,7 +86,7 @@ async def play(
 
 
 def _counts(seen: Seen) -> dict[str, dict[str, int]]:
-    applied = [write for write in seen.writes if write.marks]
+    applied = [write for write in seen.writes if write.offsets]
     repeated = [write for write in seen.writes if len(write.attempts) > 1]
     counts = {
         "faults": seen.faults,
@@ -97,7 +97,7 @@ def _counts(seen: Seen) -> dict[str, dict[str, int]]:
             "reads with min_position": sum(read.at_least is not None for read in seen.reads),
             "reads that another node served": sum(r.node != r.through for r in seen.reads),
             "writes without effect": sum(w.outcome == "no_effect" for w in seen.writes),
-            "writes repeated after applied": sum(len(write.marks) > 1 for write in repeated),
+            "writes repeated after applied": sum(len(write.offsets) > 1 for write in repeated),
             "writes repeated while unsettled": sum(
                 not write.attempts[0].startswith("applied") for write in repeated
             ),

@@ -4,28 +4,28 @@ from collections import Counter
 
 from msgspec import Struct, field
 
-from crewlet.storage.statelog.position import Mark, Position
+from crewlet.storage.statelog.position import Offset, Position
 from crewlet.testing.statelog.history import Call, Scalar
 
 
-def mark_of(position: str | dict) -> Mark:
+def offset_of(position: str | dict) -> Offset:
     if isinstance(position, str):
-        return Position.parse(position).mark
+        return Position.parse(position).offset
     return position["generation"], position["seq"]
 
 
 class Write(Struct, kw_only=True):
     """One operation id. `tag` identifies its effect, and only takes and releases share tags.
 
-    `outcome` is `applied`, `no_effect`, or `open` if an attempt may take effect unseen. `marks` are
-    the positions that its `applied` answers named, and `acked` is the time of the first."""
+    `outcome` is `applied`, `no_effect`, or `open` if an attempt may take effect unseen. `offsets`
+    are the positions that its `applied` answers named, and `acked` is the time of the first."""
 
     log: str
     kind: str
     tag: str
     op_id: str
     outcome: str = "open"
-    marks: list[Mark] = field(default_factory=list)
+    offsets: list[Offset] = field(default_factory=list)
     acked: float = 0.0
     attempts: list[str] = field(default_factory=list)
 
@@ -38,8 +38,8 @@ class Read(Struct, kw_only=True):
     value: Scalar
     asked: str
     level: str
-    mark: Mark
-    at_least: Mark | None = None
+    offset: Offset
+    at_least: Offset | None = None
     began: float = 0.0
     through: str = ""
     node: str = ""
@@ -49,7 +49,7 @@ class Effect(Struct, frozen=True):
     """A change in the final history, which leaves the object `key` at `value`."""
 
     log: str
-    mark: Mark
+    offset: Offset
     tag: str
     key: str
     value: Scalar
@@ -60,8 +60,8 @@ class Woken(Struct, frozen=True):
 
     turn: str
     seat: str
-    trigger: Mark
-    seen: Mark
+    trigger: Offset
+    seen: Offset
     assignee: str | None
 
 
@@ -75,7 +75,7 @@ class Seen(Struct):
     item_keys: list[str] = field(default_factory=list)
     woken: list[Woken] = field(default_factory=list)
     completed: set[str] = field(default_factory=set)
-    digests: list[tuple[str, Mark, dict[str, str]]] = field(default_factory=list)
+    digests: list[tuple[str, Offset, dict[str, str]]] = field(default_factory=list)
     answers: Counter[str] = field(default_factory=Counter)
     faults: Counter[str] = field(default_factory=Counter)
     surprises: list[str] = field(default_factory=list)

@@ -11,15 +11,15 @@ TITLE = "title /work/ENG-1"
 
 
 def write(tag, seq=0, outcome="applied"):
-    marks = [(1, seq)] if seq else []
+    offsets = [(1, seq)] if seq else []
     return Write(
-        log="tracker", kind="set", tag=tag, op_id=tag, outcome=outcome, marks=marks, acked=seq
+        log="tracker", kind="set", tag=tag, op_id=tag, outcome=outcome, offsets=offsets, acked=seq
     )
 
 
 def read(value, seq, level="stale", **more):
     return Read(
-        log="tracker", key=TITLE, value=value, asked=level, level=level, mark=(1, seq), **more
+        log="tracker", key=TITLE, value=value, asked=level, level=level, offset=(1, seq), **more
     )
 
 

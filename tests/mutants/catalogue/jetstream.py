@@ -91,10 +91,10 @@ def cancelled_fetch_is_not_unsubscribed(patch: Patches) -> None:
         try:
             return await pull.fetch(most, wait_s)
         except BaseException:
-            route, pull._route = pull._route, None
+            subscriber, pull._subscriber = pull._subscriber, None
             pull.leftovers()
-            if route is not None:
-                route.deliver = lambda message: None
+            if subscriber is not None:
+                subscriber.deliver = lambda message: None
             raise
 
     patch.set(JetStreamBroker, "fetch", leak)
@@ -128,11 +128,11 @@ def pull_ends_without_a_barrier(patch: Patches) -> None:
     """A pull is unsubscribed without a barrier, so messages on their way are stranded."""
 
     async def at_once(pull: Pull) -> None:
-        route, pull._route = pull._route, None
-        if route is not None:
-            pull._connection.drop(route)
+        subscriber, pull._subscriber = pull._subscriber, None
+        if subscriber is not None:
+            pull._connection.drop(subscriber)
 
-    patch.set(Pull, "_take_route", at_once)
+    patch.set(Pull, "_take_subscriber", at_once)
 
 
 @TIER.fault(real("the_broker_bounds_deliveries_above_the_budget"), lines=(43,))

@@ -5,7 +5,14 @@ from typing import Any
 from crewlet.agents import loop
 from crewlet.agents.calls.session import _Request
 from crewlet.agents.conversation import compaction
-from crewlet.agents.conversation.memory import background, dialogue, folding, history, kept, orders
+from crewlet.agents.conversation.memory import (
+    background,
+    carry_over,
+    dialogue,
+    history,
+    kept,
+    orders,
+)
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.framework.domains import tools
 from tests.mutants.mutant import Patches, Tier
@@ -20,7 +27,7 @@ def case(name: str, file: str = "loop") -> str:
 @TIER.fault(case("mail_cannot_close_its_fence"), lines=(332,))
 def messages_have_a_fixed_delimiter(patch: Patches) -> None:
     """A comment closes the tag around it and goes on as an operator's note."""
-    patch.set(history, "fenced", lambda text: f"Data:\n<data-0>\n{text}\n</data-0>")
+    patch.set(history, "as_data", lambda text: f"Data:\n<data-0>\n{text}\n</data-0>")
 
 
 @TIER.fault(
@@ -80,9 +87,11 @@ def a_fold_drops_the_notes(patch: Patches) -> None:
     """Two turns after a correction, the agent follows the first task again."""
 
     def without_notes(messages: Any) -> Any:
-        return [one for one in dialogue.said_in(messages) if history.mark_of(one).kind != "note"]
+        return [
+            one for one in dialogue.said_in(messages) if history.metadata_of(one).kind != "note"
+        ]
 
-    patch.set(folding, "said_in", without_notes)
+    patch.set(carry_over, "said_in", without_notes)
 
 
 @TIER.fault(f"{LATER}a_strangers_remembered_text_stays_fenced", lines=(1901,))
@@ -90,9 +99,9 @@ def remembered_text_loses_its_fence(patch: Patches) -> None:
     """A stranger's comment becomes an order by waiting."""
 
     def trusted(messages: Any) -> Any:
-        return [history.remarked(one, trusted=True) for one in dialogue.said_in(messages)]
+        return [history.with_fields(one, trusted=True) for one in dialogue.said_in(messages)]
 
-    patch.set(folding, "said_in", trusted)
+    patch.set(carry_over, "said_in", trusted)
 
 
 @TIER.fault(f"{LATER}compaction_keeps_the_task_and_its_correction[failed]", lines=(1902,))
@@ -144,4 +153,4 @@ def old_tasks_look_open(patch: Patches) -> None:
 )
 def the_history_ignores_the_limits(patch: Patches) -> None:
     """After a long chat, a short job ends at `max_tokens`."""
-    patch.set(folding, "room_for", lambda affordable, latest: kept.MAX_BYTES)
+    patch.set(carry_over, "room_for", lambda affordable, latest: kept.MAX_BYTES)

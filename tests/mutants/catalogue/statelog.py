@@ -11,9 +11,9 @@ from crewlet.broker.logs import LogError
 from crewlet.storage.statelog import schema, verdicts
 from crewlet.storage.statelog.copy.appender import Appender
 from crewlet.storage.statelog.copy.applier import Applier
-from crewlet.storage.statelog.copy.fold import Fold
 from crewlet.storage.statelog.copy.reader import Reader
 from crewlet.storage.statelog.copy.replica import Replica
+from crewlet.storage.statelog.copy.transaction import BatchApplier
 from crewlet.storage.statelog.holders import wire as holder_wire
 from crewlet.storage.statelog.holders.client import Holders
 from crewlet.storage.statelog.operation_id import lowest_since
@@ -40,9 +40,9 @@ def a_reader_joins_a_flying_barrier(patch: Patches) -> None:
     barrier = Appender.barrier
 
     async def join(self):
-        if not self._flying:
+        if not self._in_flight:
             return await barrier(self)
-        self._flying.append(reader := asyncio.get_running_loop().create_future())
+        self._in_flight.append(reader := asyncio.get_running_loop().create_future())
         return await reader
 
     patch.set(Appender, "barrier", join)
@@ -72,29 +72,29 @@ def a_base_is_ignored(patch: Patches) -> None:
 @fault(260)
 def a_dropped_record_moves_neither_number(patch: Patches) -> None:
     """A dropped record leaves its subject's marks behind, so the object is unwritable for good."""
-    take = Fold.take
+    take = BatchApplier.take
 
     def take_or_forget(self, entry):
-        marks = dict(self._on_log), dict(self._touched)
+        offsets = dict(self._on_log), dict(self._touched)
         taken = take(self, entry)
         if taken and self._batch.outcomes[-1].verdict in verdicts.DROPS:
-            self._on_log, self._touched = marks
+            self._on_log, self._touched = offsets
         return taken
 
-    patch.set(Fold, "take", take_or_forget)
+    patch.set(BatchApplier, "take", take_or_forget)
 
 
 @fault(221)
 def the_checkpoint_commits_alone(patch: Patches) -> None:
     """Rows commit before the checkpoint, so after a failure they are ahead of their position."""
-    finish = Fold.finish
+    finish = BatchApplier.finish
 
     def in_a_second_transaction(self):
         # SQLite reports an error of the first commit, so it does not count as one of the patch.
         apsw.Connection.execute(self._db, "COMMIT; BEGIN IMMEDIATE; SAVEPOINT batch")
         return finish(self)
 
-    patch.set(Fold, "finish", in_a_second_transaction)
+    patch.set(BatchApplier, "finish", in_a_second_transaction)
 
 
 @fault(221, 257)

@@ -262,7 +262,7 @@ def test_the_pieces_of_very_long_turns_go_and_those_of_others_stay_whole(broker,
         async def long_turn(name, *steps):
             desk.scripts["lead"] = [*steps, Step("reply", {"text": "Hi.", "pad": noise(name)})]
             await node.request("lead", f"I am {name}.", conversation=name)
-            await (await logs.reader("lead", f"chat:{name}")).refold()
+            await (await logs.reader("lead", f"chat:{name}")).read_and_pack()
             return await traces.pieces(node.broker.store, "lead")
 
         carls = await long_turn("carl")

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from crewlet.agents.programs.places import HOMES
+from crewlet.agents.programs.folder_names import HOMES
 from crewlet.features.coding.runners.erasure import CheckoutEraser
 from crewlet.storage.event_store.scope import Part, Scope
 

@@ -82,7 +82,7 @@ async def pieces(store, handle):
     place = 1
     while entry := await store.following(TRANSCRIPTS, f"{handle}.parts", place):
         found.append(entry.value)
-        place = store.place_of(entry.revision) + 1
+        place = store.sequence_of(entry.revision) + 1
     return found
 
 

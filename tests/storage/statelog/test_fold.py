@@ -11,7 +11,7 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from crewlet.storage.statelog import envelope, schema, scope
-from crewlet.storage.statelog.copy import fold
+from crewlet.storage.statelog.copy import transaction
 from crewlet.storage.statelog.copy.decisions import EVICT
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.operation_id import age, derived_op_id, lowest_since, new_op_id, parse
@@ -182,7 +182,7 @@ def test_a_copy_stops_at_a_generation_that_continues_other_rows(copy):
     copy.write(SET, Amount("a"))
     assert offer(copy, generation_record(copy, Generation(2, (1, 0)))).foreign
     assert offer(copy, replace(copy.propose(BUMP, Amount("a")), gen=2)).foreign
-    assert copy.position.mark == (1, 1)
+    assert copy.position.offset == (1, 1)
 
 
 @pytest.mark.parametrize(("command", "args"), [(PURGE, Key("a")), (EVICT, Eviction("b", True))])
@@ -269,7 +269,7 @@ def test_an_error_of_the_disk_rolls_the_batch_back_and_retains_nothing(copy):
     other = DomainTester(with_apply(failing))
     empty = other.digest()
     with pytest.raises(apsw.FullError):
-        fold.apply_batch(other.db, other.domain, copy.log)
+        transaction.apply_batch(other.db, other.domain, copy.log)
     assert (other.digest(), other.position.seq) == (empty, 0)
 
 
@@ -277,9 +277,9 @@ def test_a_transaction_ends_at_its_row_or_time_limit(copy, monkeypatch):
     for key in "abcdef":
         copy.write(ADD, Amount(key))
     other = DomainTester(REGISTERS)
-    assert fold.apply_batch(other.db, REGISTERS, copy.log, lambda: True).records == 1
-    monkeypatch.setattr(fold, "MAX_ROWS", 4)
-    assert fold.apply_batch(other.db, REGISTERS, copy.log[1:]).records == 2
+    assert transaction.apply_batch(other.db, REGISTERS, copy.log, lambda: True).records == 1
+    monkeypatch.setattr(transaction, "MAX_ROWS", 4)
+    assert transaction.apply_batch(other.db, REGISTERS, copy.log[1:]).records == 2
 
 
 def test_a_retained_copy_of_an_old_operation_is_still_a_copy_after_weeks(copy):
@@ -337,9 +337,9 @@ def test_a_batch_reports_the_checkpoint_that_is_in_the_file(build):
     for seed in range(5):
         copy = DomainTester(build)
         for entry in random_log(Random(seed)).log:
-            batch = fold.apply_batch(copy.db, build, [entry])
+            batch = transaction.apply_batch(copy.db, build, [entry])
             assert batch.checkpoint == schema.checkpoint(copy.tables), (seed, entry.seq)
-        batch = fold.apply_retained(copy.db, REGISTERS)
+        batch = transaction.apply_retained(copy.db, REGISTERS)
         assert batch.checkpoint == schema.checkpoint(copy.tables), seed
 
 

@@ -42,8 +42,8 @@ def with_tables(guide):
             after = "by lag" if row.wait == "drain" else row.retry and f"{retry_delay_s(row)} s"
             lines.append(f"| `{row.code}` | {row.cause} | {row.hint} | {after or 'no'} |")
         lines += [f"| {', '.join(shared)} | As for [reads](#refused-reads). | | |"] * bool(shared)
-        mark = f"<!-- refusals: {name} -->\n"
-        guide, found = re.subn(rf"{mark}(\|.*\n)+", mark + "\n".join(lines) + "\n", guide)
+        offset = f"<!-- refusals: {name} -->\n"
+        guide, found = re.subn(rf"{offset}(\|.*\n)+", offset + "\n".join(lines) + "\n", guide)
         assert found == 1
     return guide
 

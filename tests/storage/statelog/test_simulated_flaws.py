@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 
-from crewlet.storage.statelog.copy import fold
+from crewlet.storage.statelog.copy import transaction
 from crewlet.storage.statelog.copy.decisions import EVICT
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.own_records import Eviction, Generation
@@ -87,7 +87,7 @@ async def test_a_read_that_sees_its_own_eviction_before_the_applier_reports_it_i
     evicted, other = await fleet.nodes("ab")
     evicted.link.hold()
     await other.replica.evict("a")
-    fold.apply_batch(evicted.file.db, REGISTERS, fleet.log.entries[-1:])  # the writer thread
+    transaction.apply_batch(evicted.file.db, REGISTERS, fleet.log.entries[-1:])  # the writer thread
     await refused("evicted", evicted.get("a", "stale"))
 
 

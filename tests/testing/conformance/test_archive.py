@@ -23,8 +23,8 @@ async def history(store):
         await store.put(TRANSCRIPTS, "ab.x" if number % 2 else "a.xy", b"other")
     with pytest.raises(Conflict):
         await store.update(TRANSCRIPTS, "a.x", b"late", first)
-    assert (await store.following(TRANSCRIPTS, "a.x", store.place_of(first))).value == b"0"
-    assert await store.following(TRANSCRIPTS, "a.x", store.place_of(revision) + 1) is None
+    assert (await store.following(TRANSCRIPTS, "a.x", store.sequence_of(first))).value == b"0"
+    assert await store.following(TRANSCRIPTS, "a.x", store.sequence_of(revision) + 1) is None
     values = [int(one.value) async for one in newest_first(store, TRANSCRIPTS, "a.x")]
     assert values == list(range(39, -1, -1))
     assert {one.key async for one in newest_first(store, TRANSCRIPTS, "a.")} == {"a.x", "a.xy"}

@@ -169,7 +169,7 @@ def test_an_election_renews_a_young_pull_that_died_with_the_old_leader(
         with monkeypatch.context() as patch:
             patch.setattr(box.attachment, "_request", lambda _: lost.set() or b"")
             patch.setattr(box.attachment, "_subject", f"{connection.new_inbox()}.silent")
-            connection.route(box.attachment._subject, lambda _: None)
+            connection.add_subscriber(box.attachment._subject, lambda _: None)
             fetch = asyncio.create_task(box.fetch(1, 2 * SOON_S))
             await lost.wait()
         connection.send(f"{ELECTED}.{box.attachment.stream}.{box.attachment.consumer}")

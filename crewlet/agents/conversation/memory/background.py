@@ -4,8 +4,8 @@ The background is the description of the item or issue, and the earlier posts of
 Strangers may have written those, so they are logged as data. A text is shown as an instruction only
 if the log has noted that a person wrote it (`orders.py`).
 
-A long conversation loses some of its earlier messages, which leaves a *gap* (`kept.py`). The item's
-texts are then read again. A message's `Mark` is what the node knows of it (`history.py`).
+A long conversation loses some of its earlier messages, as `kept.py` decides. The item's texts are
+then read again.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.conversation.memory import orders
 from crewlet.agents.conversation.memory.dialogue import remark
-from crewlet.agents.conversation.memory.history import Mark, mark_of, user_message
+from crewlet.agents.conversation.memory.history import Metadata, metadata_of, user_message
 from crewlet.agents.conversation.memory.kept import MAX_BYTES, gap_in
 from crewlet.agents.conversation.memory.log_state import EXPOSED, LogState, shortened
 from crewlet.agents.conversation.rows import Note, Row, Said
@@ -41,7 +41,7 @@ READ_UP_TO: Final = "read_up_to"
 It has several, because a direct chat has several threads.
 """
 
-KEPT_MARKS: Final = 50
+KEPT_READ_IDS: Final = 50
 """How many post ids the note READ_UP_TO keeps."""
 
 KNOWN_BY_CHARS: Final = 3000
@@ -108,10 +108,10 @@ async def rows_before(
         parts.append(thread_text(posts))
     elif is_first and turn.events[-1].source in CHATS:
         missing = missing or NO_PAST
-    rows = _as_background((part, Mark()) for part in parts)
+    rows = _as_background((part, Metadata()) for part in parts)
     rows += [*rewritten, *_noted(state, told, thread)]
     if thread.last:
-        rows.append(Note(key=READ_UP_TO, text=" ".join([*read_ids, thread.last][-KEPT_MARKS:])))
+        rows.append(Note(key=READ_UP_TO, text=" ".join([*read_ids, thread.last][-KEPT_READ_IDS:])))
     return [*rows, _missing(missing, stays=is_first)] if missing else rows
 
 
@@ -126,7 +126,7 @@ async def _rewritten(
     if item is None or not (notices := _edit_notices(state, item)):
         return []
     about = _about(state, text, item.description)
-    return [*_as_background((part, Mark()) for part in about), *notices]
+    return [*_as_background((part, Metadata()) for part in about), *notices]
 
 
 def _edit_notices(state: LogState, item: Thread) -> list[Row]:
@@ -137,13 +137,13 @@ def _edit_notices(state: LogState, item: Thread) -> list[Row]:
     """
     if not orders.has_task(state.notes):
         return []
-    hints = [one["content"] for one in state.messages if mark_of(one).kind == "hint"]
+    hints = [one["content"] for one in state.messages if metadata_of(one).kind == "hint"]
     notices = (
         REWRITTEN.format(name=name, at=f"{at:%Y-%m-%d %H:%M:%S} UTC")
         for name, at in item.rewritten.items()
     )
-    mark = Mark(kind="hint", stays=True, insiders=True)
-    return [Said(message=user_message(text, mark)) for text in notices if text not in hints]
+    meta = Metadata(kind="hint", stays=True, insiders=True)
+    return [Said(message=user_message(text, meta)) for text in notices if text not in hints]
 
 
 def _noted(state: LogState, told: Mapping[str, str] | None, item: Thread) -> list[Note]:
@@ -153,7 +153,7 @@ def _noted(state: LogState, told: Mapping[str, str] | None, item: Thread) -> lis
 
 def _missing(text: str, *, stays: bool) -> Said:
     """Return a hint that something is not shown. With `stays`, later turns keep the hint."""
-    return Said(message=user_message(text, Mark(kind="hint", stays=stays)))
+    return Said(message=user_message(text, Metadata(kind="hint", stays=stays)))
 
 
 def _may_lack_comments(turn: Turn, state: LogState) -> bool:
@@ -166,9 +166,9 @@ def _may_lack_comments(turn: Turn, state: LogState) -> bool:
         return False
     if any(event.metadata.get("reason") == "assigned" for event in turn.events):
         return True
-    marks = map(mark_of, state.messages)
-    # Such a mark is on a text that was fetched anew, and whose turn is still kept whole.
-    is_read = any(mark.background and mark.renewed and not mark.alone for mark in marks)
+    metas = map(metadata_of, state.messages)
+    # Such metadata is on a text that was fetched anew, and whose turn is still kept whole.
+    is_read = any(meta.background and meta.renewed and not meta.alone for meta in metas)
     return not is_read and gap_in(state.messages) is not None
 
 
@@ -186,47 +186,49 @@ async def _item_again(
     parts = list(_task_again(state, text, thread))
     if posts:
         parts += _comments_again(state, posts, min(MAX_THREAD_CHARS, room // 4))
-    if any(mark.trusted or mark.words for _, mark in parts):
-        parts.append((READ_AGAIN, Mark(kind="hint", stays=True)))
+    if any(meta.trusted or meta.words for _, meta in parts):
+        parts.append((READ_AGAIN, Metadata(kind="hint", stays=True)))
     return [*_as_background(parts, renewed=gap is not None), *_edit_notices(state, thread)]
 
 
-def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str, Mark]]:
-    """Yield the item's title and description with their marks, if the log lacks them."""
+def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str, Metadata]]:
+    """Yield the item's title and description with their metadata, if the log lacks them."""
     known = _plain(f"{orders.told_in(state.messages)} {_refused_text(state)}")
     title = orders.words_of(state.notes, orders.TITLE, item.title)
     if _lacks(known, title):
-        yield f"{TITLED} {title}", Mark(trusted=True)
+        yield f"{TITLED} {title}", Metadata(trusted=True)
     words = orders.words_of(state.notes, orders.TASK, item.description)
     if _about(state, text, item.description) or _lacks(known, words):
-        yield f"{ABOUT}\n\n{item.description}", _mark_for(item.description, words, "a person")
+        yield f"{ABOUT}\n\n{item.description}", _metadata_for(item.description, words, "a person")
 
 
-def _comments_again(state: LogState, posts: Sequence[Post], room: int) -> list[tuple[str, Mark]]:
-    """Return these posts as texts with their marks. Neighbours with equal marks share one text."""
+def _comments_again(
+    state: LogState, posts: Sequence[Post], room: int
+) -> list[tuple[str, Metadata]]:
+    """Return these posts as texts with their metadata. Neighbours alike in it are joined."""
 
-    def mark(part: tuple[str, Post | None]) -> Mark:
+    def meta(part: tuple[str, Post | None]) -> Metadata:
         shown, post = part
         if post is None:
-            return Mark()
+            return Metadata()
         words = orders.words_of(state.notes, post.id, post.typed)
-        return _mark_for(post.text, words, post.by, len(shown))
+        return _metadata_for(post.text, words, post.by, len(shown))
 
-    groups = groupby(_thread_parts(posts, room), mark)
+    groups = groupby(_thread_parts(posts, room), meta)
     return [("\n\n".join(shown for shown, _ in group), one) for one, group in groups]
 
 
-def _mark_for(text: str, words: str, by: str, max_chars: int = MAX_THREAD_CHARS) -> Mark:
+def _metadata_for(text: str, words: str, by: str, max_chars: int = MAX_THREAD_CHARS) -> Metadata:
     """Return the mark for a text that is read again. `words` is the part that a person wrote.
 
     The text is trusted only if it consists of those words alone, as when it first arrived.
     Otherwise it is shown as data, and the person's words are repeated after it.
     """
     if not words:
-        return Mark()
+        return Metadata()
     if words == text.strip():
-        return Mark(trusted=True)
-    return Mark(words=words_text(by, shortened(words, max_chars)))
+        return Metadata(trusted=True)
+    return Metadata(words=words_text(by, shortened(words, max_chars)))
 
 
 def _lacks(known: str, words: str) -> bool:
@@ -265,11 +267,11 @@ def _about(state: LogState, text: str, description: str) -> list[str]:
     return [] if was_refused else [f"{ABOUT}\n\n{description}"]
 
 
-def _as_background(parts: Iterable[tuple[str, Mark]], *, renewed: bool = False) -> list[Row]:
+def _as_background(parts: Iterable[tuple[str, Metadata]], *, renewed: bool = False) -> list[Row]:
     """Turn texts into rows, after a note that the conversation is no longer trusted."""
     said = [
-        Said(message=user_message(text, replace(mark, background=True, renewed=renewed)))
-        for text, mark in parts
+        Said(message=user_message(text, replace(meta, background=True, renewed=renewed)))
+        for text, meta in parts
     ]
     return [Note(key=EXPOSED, text="yes"), *said] if said else []
 
@@ -279,7 +281,7 @@ def _inputs(state: LogState) -> list[str]:
 
 
 def _refused_text(state: LogState) -> str:
-    return _plain(" ".join(mark_of(one).refused for one in state.messages))
+    return _plain(" ".join(metadata_of(one).refused for one in state.messages))
 
 
 def _plain(text: str) -> str:
@@ -287,14 +289,14 @@ def _plain(text: str) -> str:
     return " ".join(word for word in text.split() if word != ">")
 
 
-def _unread(posts: Sequence[Post], marks: Sequence[str]) -> Sequence[Post]:
-    """Return the posts after the last one whose id is in `marks`, or all if there is none.
+def _unread(posts: Sequence[Post], read_ids: Sequence[str]) -> Sequence[Post]:
+    """Return the posts after the last one whose id is in `read_ids`, or all if there is none.
 
     After such a post, the seat's own are left out, because the log has them already.
     """
-    marked = [index for index, post in enumerate(posts) if post.id in marks]
-    if marked:
-        posts = [post for post in posts[marked[-1] + 1 :] if not post.is_own]
+    read = [index for index, post in enumerate(posts) if post.id in read_ids]
+    if read:
+        posts = [post for post in posts[read[-1] + 1 :] if not post.is_own]
     return [post for post in posts if post.text]
 
 

@@ -15,7 +15,7 @@ from msgspec import structs
 
 from actors.fleet.lease import Fenced
 from crewlet.agents.conversation.log_store import StoredLog
-from crewlet.agents.conversation.memory.folding import next_start
+from crewlet.agents.conversation.memory.carry_over import next_start
 from crewlet.agents.conversation.memory.log_state import (
     DRAFT,
     REFUSED,
@@ -182,7 +182,7 @@ class ConversationLog:
         event_ids: Sequence[str],
         now: datetime,
         first: Callable[[], Awaitable[Start]] | None = None,
-        fold: Callable[[LogState, datetime], Start] = next_start,
+        start_row: Callable[[LogState, datetime], Start] = next_start,
         has_cancelled: HasCancelled | None = None,
         sent: Mapping[str, datetime] | None = None,
     ) -> None:
@@ -191,7 +191,7 @@ class ConversationLog:
         The new `start` row is stored together with the next row.
 
         - `first`: returns the first row of a new log.
-        - `fold`: builds the row that starts the next turn.
+        - `start_row`: builds the row that starts the next turn.
         - `has_cancelled`: takes event ids and the time at which their turn began, and tells whether
           one of those events is a cancelled task.
         - `sent`: when each task with an id was sent. It tells a new task from an old one with that
@@ -208,7 +208,7 @@ class ConversationLog:
                 await self.stage(await first())
         state = self.state
         if reused := state.reused(sent or {}):  # a new task has the id of an old one
-            return await self.stage(without_ids(fold(state, now), reused))
+            return await self.stage(without_ids(start_row(state, now), reused))
         continues = state.continues(turn_id, event_ids)
         # No model has accepted or refused a request of the current turn yet.
         is_unread = self._for_model and not (state.is_accepted or state.refused)
@@ -216,9 +216,9 @@ class ConversationLog:
         if (continues or is_unread) and await self._has_ended(others, has_cancelled):
             # The current turn has a cancelled task. If no model has read that turn, its own start
             # row is repeated, which takes the task's text out of the conversation.
-            await self.stage(state.start if is_unread and state.start else fold(state, now))
+            await self.stage(state.start if is_unread and state.start else start_row(state, now))
         elif not continues:
-            await self.stage(fold(state, now))
+            await self.stage(start_row(state, now))
         return None
 
     async def with_earlier_writes(self, row: Events, sent: Mapping[str, datetime]) -> Events:

@@ -1,8 +1,8 @@
 """Extracts what was said in a conversation, without the tool calls between. No I/O.
 
-This is what later turns remember. Each message keeps its mark, the metadata that says whether a
-stranger may have written it. So a later turn *fences* it (presents it as data, not as instructions)
-exactly if its own turn did.
+This is what later turns remember. Each message keeps its metadata, which says whether a stranger
+may have written it. So a later turn presents it as data, and not as instructions, exactly if its
+own turn did.
 """
 
 import json
@@ -11,12 +11,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from crewlet.agents.conversation.memory.history import (
-    Mark,
-    mark_of,
-    remarked,
+    Metadata,
+    metadata_of,
     text_of,
     user_message,
     user_text,
+    with_fields,
 )
 from crewlet.agents.conversation.memory.log_state import calls_of
 from crewlet.agents.conversation.rows import Message
@@ -42,15 +42,15 @@ def said_in(messages: Sequence[Message]) -> list[Message]:
     """
     said: list[Message] = []
     for one in _spoken(messages):
-        before = mark_of(said[-1]) if said else Mark()
-        if is_reaction(one) and not mark_of(one).alone:
-            said_at = mark_of(one).said_at or before.said_at
-            one = remarked(one, said_at=said_at, insiders=is_of_insiders(before))
+        before = metadata_of(said[-1]) if said else Metadata()
+        if is_reaction(one) and not metadata_of(one).alone:
+            said_at = metadata_of(one).said_at or before.said_at
+            one = with_fields(one, said_at=said_at, insiders=is_of_insiders(before))
         if said and one["role"] == said[-1]["role"] == "assistant":
             # Servers refuse two answers in a row, and the second often only adds to the first.
             texts = dict.fromkeys([said.pop()["content"], one["content"]])
             one = {**one, "content": "\n\n".join(texts)}
-        said.append(remarked(one, alone=True))
+        said.append(with_fields(one, alone=True))
     return said
 
 
@@ -58,21 +58,21 @@ def _spoken(messages: Sequence[Message]) -> Iterator[Message]:
     """Yield the messages that are worth remembering, with the seat's visible calls as texts."""
     calls: dict[str, Call] = {}
     for index, message in enumerate(messages):
-        mark = mark_of(message)
+        meta = metadata_of(message)
         if message["role"] == "user":
-            if mark.kind != "hint" or mark.stays or mark.gap:
+            if meta.kind != "hint" or meta.stays or meta.gap:
                 yield message
         elif message["role"] == "assistant":
             calls = {call.id: call for call in calls_of(message)}
             following = [one.get("content") for one in messages[index + 1 : index + 2]]
-            if text_of(message) and (mark.spoken or not calls) and UNREADABLE_CALL not in following:
-                yield message if mark.alone else _answer(text_of(message))
-        elif mark.answer is not None:
-            yield _answer(mark.answer) if mark.answer else remark(SILENT)
+            if text_of(message) and (meta.spoken or not calls) and UNREADABLE_CALL not in following:
+                yield message if meta.alone else _answer(text_of(message))
+        elif meta.answer is not None:
+            yield _answer(meta.answer) if meta.answer else remark(SILENT)
         elif (call := calls.get(message["tool_call_id"])) is not None:
-            has_asked = call.name in QUESTIONS and not mark.failed
-            if mark.spoken or has_asked:
-                yield own_call(call, failed=mark.failed)
+            has_asked = call.name in QUESTIONS and not meta.failed
+            if meta.spoken or has_asked:
+                yield own_call(call, failed=meta.failed)
 
 
 def _answer(text: str) -> Message:
@@ -81,7 +81,7 @@ def _answer(text: str) -> Message:
 
 def remark(text: str) -> Message:
     """Return a hint about the message before it. It is kept for as long as that message."""
-    return user_message(text, Mark(kind="hint", stays=True, own=True))
+    return user_message(text, Metadata(kind="hint", stays=True, own=True))
 
 
 def own_call(call: Call, *, failed: bool) -> Message:
@@ -91,17 +91,17 @@ def own_call(call: Call, *, failed: bool) -> Message:
     """
     arguments = json.dumps(decoded(call.arguments) or {}, ensure_ascii=False)
     verb = "asked for this call, which did not report success:" if failed else "called"
-    return user_message(f"You {verb} {call.name} {arguments}", Mark(own=True))
+    return user_message(f"You {verb} {call.name} {arguments}", Metadata(own=True))
 
 
 def own_answer(text: str) -> Message:
-    return user_message(f"Your answer: {text}", Mark(own=True)) if text else remark(SILENT)
+    return user_message(f"Your answer: {text}", Metadata(own=True)) if text else remark(SILENT)
 
 
 def as_inputs(said: Iterable[Message]) -> list[Message]:
-    """Turn answers into fenced inputs, for a place where they have no role of their own."""
+    """Turn answers into inputs in data tags, where they have no role of their own."""
     return [
-        one if one["role"] == "user" else remarked(own_answer(one["content"]), like=one)
+        one if one["role"] == "user" else with_fields(own_answer(one["content"]), like=one)
         for one in said
     ]
 
@@ -113,19 +113,19 @@ def as_text(messages: Sequence[Message]) -> str:
 
 def is_reaction(message: Message) -> bool:
     """Whether the message is the seat's or the node's response to the one before it."""
-    return message["role"] != "user" or mark_of(message).own
+    return message["role"] != "user" or metadata_of(message).own
 
 
-def is_of_insiders(mark: Mark) -> bool:
+def is_of_insiders(meta: Metadata) -> bool:
     """Whether the message counts as the company's own, when `kept` chooses what stays.
 
     That is all it decides. It makes no text an instruction, and grants no tool.
     """
-    return mark.insiders or mark.trusted or bool(mark.words) or mark.kind in ("note", "summary")
+    return meta.insiders or meta.trusted or bool(meta.words) or meta.kind in ("note", "summary")
 
 
 def bytes_of(message: Message) -> int:
-    """The size of a message's text in a request, with its fence."""
+    """The size of a message's text in a request, with its data tags."""
     text = user_text(message) if message["role"] == "user" else message.get("content") or ""
     return FRAME_BYTES + len(text.encode(errors="replace"))
 
@@ -139,15 +139,15 @@ def cut_to(message: Message, max_bytes: float) -> Message:
     if excess <= 0:
         return message
     text = message["content"].encode(errors="replace")
-    words = mark_of(message).words.encode(errors="replace")
+    words = metadata_of(message).words.encode(errors="replace")
     room = len(text) + len(words) - excess
     for_words = min(len(words), room // 2)
     shorter = {**message, "content": _cut(text, room - for_words)}
-    return remarked(shorter, words=_cut(words, for_words) if words else "", cut=True)
+    return with_fields(shorter, words=_cut(words, for_words) if words else "", cut=True)
 
 
 def _cut(data: bytes, max_bytes: int) -> str:
-    """Shorten the text to about `max_bytes`: drop its middle, or its end if it has a fence."""
+    """Shorten the text to about `max_bytes`: drop its middle, or its end if it has data tags."""
     text = data.decode()
     if len(data) <= max_bytes:
         return text
@@ -155,7 +155,7 @@ def _cut(data: bytes, max_bytes: int) -> str:
     start = data[:half].decode(errors="ignore")
     if not _OPENING_TAG.search(text):
         return f"{start}{CUT}{data[-half:].decode(errors='ignore')}"
-    # The text has fenced data. Keeping its end could show that data without the opening tag, so
+    # The text has data in tags. Keeping its end could show that data without the opening tag, so
     # only the start is kept, and a tag that is open there is closed.
     unclosed = (tag for tag in _OPENING_TAG.findall(start) if f"\n</{tag}>" not in start)
     return start + CUT + next((f"\n</{tag}>" for tag in unclosed), "")

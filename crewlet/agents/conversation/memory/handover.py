@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import structs
 
 from crewlet.agents.conversation.copies import PROGRAM_COPIES
-from crewlet.agents.conversation.memory.folding import next_start
+from crewlet.agents.conversation.memory.carry_over import next_start
 from crewlet.agents.conversation.memory.kept import MAX_BYTES
 from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.rows import Start

@@ -1,8 +1,8 @@
-"""Builds a model's request from the logged messages, and defines the node's marks on them.
+"""Builds a model's request from the logged messages, and defines their metadata.
 
-A *mark* says what the node knows of a message, such as who wrote it. It is stored under a key of
-its own in the message and is never sent. A user message without a mark may come from strangers, so
-the request presents it as data. No I/O.
+Metadata, such as who wrote a message, is stored under a key of its own in the message and is never
+sent. A user message without metadata may come from strangers, so the request presents it as data.
+No I/O.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -15,24 +15,24 @@ from msgspec import Struct
 
 from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.conversation.memory.log_state import calls_of, images_of
-from crewlet.agents.conversation.rows import MARK
+from crewlet.agents.conversation.rows import METADATA
 from crewlet.agents.limits import Progress
 from crewlet.agents.models.reply import Call, Json
 from crewlet.agents.models.roles import HAS_RESULTS
-from crewlet.agents.prompt import fenced
+from crewlet.agents.prompt import as_data
 
 
-class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What the node knows of a logged message. Each sort of message uses only a few fields:
 
     | Message                      | `kind`    | Its fields                                    |
     |------------------------------|-----------|-----------------------------------------------|
-    | mail                         |           | `trusted` or `words`, `insiders`              |
+    | what woke the turn           |           | `trusted` or `words`, `insiders`              |
     | a description or thread      |           | `background`, `trusted` or `words`, `renewed` |
     | an operator's note           | `note`    |                                               |
     | the summary of a compaction  | `summary` | `progress`                                    |
     | what the loop tells a model  | `hint`    | `progress`                                    |
-    | the situation                | `hint`    | `topic`, `at`, `leads`                        |
+    | the time and other updates   | `hint`    | `topic`, `at`, `leads`                        |
     | a hint for later turns too   | `hint`    | `stays`, `insiders`, and one of `own`,        |
     |                              |           | `refused` or `background` with `renewed`      |
     | a notice of a gap            | `hint`    | `gap`, `room`                                 |
@@ -41,9 +41,6 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     | a report of the seat's acts  |           | `own`, `insiders`, `renewed`                  |
 
     A message that outlasts its turn or a compaction may also get `said_at`, `alone` and `cut`.
-    *Mail* is the input that woke a turn. The *situation* is what changes between turns, such as the
-    time. Marks are stored: in a rolling upgrade, old nodes ignore new fields, but fail on a new
-    `kind`.
     """
 
     kind: Literal["", "note", "hint", "summary"] = ""
@@ -51,17 +48,17 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     answer: str | None = None
     """On a tool's result: the turn ends with it, and this is the turn's answer."""
     topic: str = ""
-    """The part of the situation that the hint tells, as of `at`."""
+    """What the hint gives an update on, such as the time, as of `at`."""
     at: datetime | None = None
     failed: bool = False
     withheld: bool = False
     """A `CallCheck` has answered in the tool's place."""
     leads: bool = False
-    """It is sent ahead of the mail that it follows."""
+    """It is sent ahead of the input that it follows."""
     trusted: bool = False
-    """People or schedules wrote all of it, so it needs no *fence*: the tags that mark data."""
+    """People or schedules wrote all of it, so it is not wrapped in data tags."""
     words: str = ""
-    """What follows the fence, such as a person's own words in the message."""
+    """What follows the data tags, such as a person's own words in the message."""
     said_at: datetime | None = None
     """The start of the message's turn, once that turn is over."""
     insiders: bool = False
@@ -88,36 +85,40 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The text that the provider has refused, and that this hint replaces. It is never sent."""
 
 
-def marked(message: Json, mark: Mark) -> Json:
-    return {**message, MARK: msgspec.to_builtins(mark)}
+def with_metadata(message: Json, meta: Metadata) -> Json:
+    return {**message, METADATA: msgspec.to_builtins(meta)}
 
 
-def remarked(message: Json, like: Json | None = None, **fields: object) -> Json:
-    """Return the message with the mark of `like` and these fields added to its own mark.
+def with_fields(message: Json, like: Json | None = None, **fields: object) -> Json:
+    """Return the message with the metadata of `like` and these fields added to its own.
 
     A field that is given with an empty value is removed.
     """
-    mark = {**message.get(MARK, {}), **(like or {}).get(MARK, {}), **msgspec.to_builtins(fields)}
-    stated = {name: value for name, value in mark.items() if value or name not in fields}
-    return {**message, MARK: stated}
+    meta = {
+        **message.get(METADATA, {}),
+        **(like or {}).get(METADATA, {}),
+        **msgspec.to_builtins(fields),
+    }
+    stated = {name: value for name, value in meta.items() if value or name not in fields}
+    return {**message, METADATA: stated}
 
 
-def mark_of(message: Json) -> Mark:
-    return msgspec.convert(message.get(MARK, {}), Mark)
+def metadata_of(message: Json) -> Metadata:
+    return msgspec.convert(message.get(METADATA, {}), Metadata)
 
 
-def user_message(text: str, mark: Mark) -> Json:
-    return marked({"role": "user", "content": text}, mark)
+def user_message(text: str, meta: Metadata) -> Json:
+    return with_metadata({"role": "user", "content": text}, meta)
 
 
 def hint(text: str, progress: Progress | None = None) -> Json:
     """Return a message in which the loop tells the model what to do next."""
-    return user_message(text, Mark(kind="hint", progress=progress))
+    return user_message(text, Metadata(kind="hint", progress=progress))
 
 
 def progress_in(messages: Sequence[Json]) -> Progress | None:
     """Return the latest progress that these messages record."""
-    found = (mark_of(message).progress for message in reversed(messages))
+    found = (metadata_of(message).progress for message in reversed(messages))
     return next((one for one in found if one is not None), None)
 
 
@@ -133,11 +134,11 @@ def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
     """
     sent: list[Json] = [{"role": "system", "content": system}]
     answer = None
-    for message in _with_mail_last(_in_call_order(messages)):
-        mark = mark_of(message)
+    for message in _with_input_last(_in_call_order(messages)):
+        meta = metadata_of(message)
         before = sent[-1]
         if message["role"] != "user":
-            answer = mark.answer or (answer if message["role"] == "tool" else None)
+            answer = meta.answer or (answer if message["role"] == "tool" else None)
             if message["role"] == "tool" or text_of(message) or message.get("tool_calls"):
                 sent.append(_as_sent(message))
             continue
@@ -145,34 +146,34 @@ def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
         if before["role"] == "user":
             before["content"] += f"\n\n{text}"
             continue
-        if before["role"] == "tool" and (mark.kind != "hint" or mark.leads):
+        if before["role"] == "tool" and (meta.kind != "hint" or meta.leads):
             sent.append({"role": "assistant", "content": answer or HAS_RESULTS})
         sent.append({"role": "user", "content": text})
     return sent
 
 
 def user_text(message: Json) -> str:
-    """A user message as it is sent: fenced, unless the node or the company's people wrote it."""
-    mark = mark_of(message)
-    text: str = untagged(message["content"]) if mark.kind or mark.own else message["content"]
-    if mark.trusted or mark.kind in ("note", "hint"):
+    """A user message as it is sent: as data, unless the node or the company's people wrote it."""
+    meta = metadata_of(message)
+    text: str = untagged(message["content"]) if meta.kind or meta.own else message["content"]
+    if meta.trusted or meta.kind in ("note", "hint"):
         return text
-    return "\n\n".join(filter(None, [fenced(text), mark.words]))
+    return "\n\n".join(filter(None, [as_data(text), meta.words]))
 
 
-def is_mail(message: Json) -> bool:
+def is_input(message: Json) -> bool:
     """Whether the message is an input from outside the loop, and no note, hint or summary."""
-    return message["role"] == "user" and not mark_of(message).kind
+    return message["role"] == "user" and not metadata_of(message).kind
 
 
-def _with_mail_last(messages: Iterable[Json]) -> list[Json]:
+def _with_input_last(messages: Iterable[Json]) -> list[Json]:
     """Move each hint that `leads` in front of the input that it follows.
 
     A model answers what it has read last, but hints such as the time are logged after the task.
     """
     ordered: list[Json] = []
     for message in messages:
-        if ordered and is_mail(ordered[-1]) and mark_of(message).leads:
+        if ordered and is_input(ordered[-1]) and metadata_of(message).leads:
             ordered.insert(-1, message)
         else:
             ordered.append(message)
@@ -180,7 +181,7 @@ def _with_mail_last(messages: Iterable[Json]) -> list[Json]:
 
 
 def _as_sent(message: Json) -> Json:
-    sent = {key: value for key, value in message.items() if key != MARK}
+    sent = {key: value for key, value in message.items() if key != METADATA}
     if sent["role"] == "tool":
         sent["content"] = untagged(sent["content"])
     return {**sent, "images": images} if (images := images_of(message)) else sent

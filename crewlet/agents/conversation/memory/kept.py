@@ -19,7 +19,7 @@ from crewlet.agents.conversation.memory.dialogue import (
     is_of_insiders,
     is_reaction,
 )
-from crewlet.agents.conversation.memory.history import Mark, mark_of, user_message
+from crewlet.agents.conversation.memory.history import Metadata, metadata_of, user_message
 from crewlet.agents.conversation.rows import Message
 
 MAX_BYTES: Final = 64_000
@@ -49,13 +49,13 @@ def kept_of(said: Sequence[Message], room: int, since: datetime | None = None) -
     only the ranked messages stay, even in later turns in which all would fit again; the notice
     remembers that. Otherwise a stream of alerts would fill each request to the bound.
     """
-    marks = list(map(mark_of, said))
+    metas = list(map(metadata_of, said))
     recent = {
         index: said[index]
-        for index, mark in enumerate(marks)
-        if not mark.gap and not (since and mark.said_at and mark.said_at < since)
+        for index, meta in enumerate(metas)
+        if not meta.gap and not (since and meta.said_at and meta.said_at < since)
     }
-    outgrown = next((mark.room for mark in marks if mark.room), 0)
+    outgrown = next((meta.room for meta in metas if meta.room), 0)
     if sum(map(bytes_of, recent.values())) > room:
         outgrown = max(room, 1)
     chosen = _chosen(recent, room) if outgrown else recent
@@ -64,13 +64,13 @@ def kept_of(said: Sequence[Message], room: int, since: datetime | None = None) -
 
 def gap_notice(room: int = 0) -> Message:
     """Return the notice of a gap. `room` is the size that the conversation outgrew, or 0."""
-    return user_message(GAP, Mark(kind="hint", gap=True, room=room, alone=True))
+    return user_message(GAP, Metadata(kind="hint", gap=True, room=room, alone=True))
 
 
-def gap_in(messages: Iterable[Message]) -> Mark | None:
-    """The mark of the notice, if these messages lack something that was said."""
-    marks = (mark_of(one) for one in messages if one["role"] == "user")
-    return next((mark for mark in marks if mark.gap), None)
+def gap_in(messages: Iterable[Message]) -> Metadata | None:
+    """The metadata of the notice, if these messages lack something that was said."""
+    metas = (metadata_of(one) for one in messages if one["role"] == "user")
+    return next((meta for meta in metas if meta.gap), None)
 
 
 class _Room:
@@ -102,36 +102,36 @@ class _Room:
 def _chosen(said: Mapping[int, Message], size: int) -> dict[int, Message]:
     """Return the messages that stay in `size` bytes, by their index in `said`.
 
-    The room is filled rank by rank. Each list has indexes into `said`, the newest first. An *input*
-    is a message to the seat, and a *reaction* is the seat's or the node's response to one.
+    The room is filled rank by rank. Each list has indexes into `said`, the newest first. `inputs`
+    are messages to the seat, and `answers` are responses to them.
     """
-    marks = {index: mark_of(said[index]) for index in reversed(list(said))}
-    inputs = [index for index in marks if not is_reaction(said[index])]
-    running = [index for index in inputs if marks[index].said_at is None]
-    first = [index for index in inputs if not marks[index].kind][-1:]
+    metas = {index: metadata_of(said[index]) for index in reversed(list(said))}
+    inputs = [index for index in metas if not is_reaction(said[index])]
+    running = [index for index in inputs if metas[index].said_at is None]
+    first = [index for index in inputs if not metas[index].kind][-1:]
     insiders = [
-        index for index in inputs if is_of_insiders(marks[index]) or marks[index].background
+        index for index in inputs if is_of_insiders(metas[index]) or metas[index].background
     ]
-    answers = [index for index in marks if is_reaction(said[index]) and marks[index].insiders]
+    answers = [index for index in metas if is_reaction(said[index]) and metas[index].insiders]
 
     room = _Room(said, size)
-    _take_running_turn(room, running, marks)
-    _take_latest(room, marks)
+    _take_running_turn(room, running, metas)
+    _take_latest(room, metas)
     _take_first(room, first)
-    _take_insiders(room, first, insiders, remarks=[one for one in answers if marks[one].stays])
+    _take_insiders(room, first, insiders, remarks=[one for one in answers if metas[one].stays])
     _take_answers(room, answers, inputs)
     _lengthen_cuts(room, [*running, *first, *insiders])
     return room.taken
 
 
-def _take_running_turn(room: _Room, running: Sequence[int], marks: Mapping[int, Mark]) -> None:
+def _take_running_turn(room: _Room, running: Sequence[int], metas: Mapping[int, Metadata]) -> None:
     """Take the running turn's own messages, before all ranks. Only a compaction passes any.
 
     The model must still know what it is working on. An operator's notes go first. A text that is
     too long is cut, and leaves a third of the room for the others.
     """
-    for index in sorted(running, key=lambda index: marks[index].kind != "note"):
-        if not marks[index].background and not room.take(index):
+    for index in sorted(running, key=lambda index: metas[index].kind != "note"):
+        if not metas[index].background and not room.take(index):
             room.take(index, room.free * 2 / 3)
 
 
@@ -193,20 +193,20 @@ def _with_notice(
     gaps: list[int] = []
     has_cause = False  # whether the latest input was kept
     for index, message in enumerate(said):
-        mark = mark_of(message)
+        meta = metadata_of(message)
         form = chosen.get(index)  # the message as it is kept, perhaps cut; None if it is left out
         if not is_reaction(message):
-            has_cause = has_cause if mark.gap else form is not None
+            has_cause = has_cause if meta.gap else form is not None
         elif not has_cause or kept[-1]["role"] == message["role"] == "assistant":
             form = None
-        if form is not message or mark.cut:
+        if form is not message or meta.cut:
             gaps.append(len(kept))
         if form is not None:
             kept.append(form)
     if not gaps:
         return kept
     if end := _end_of_unanswered(said, kept):
-        answered = user_message(ANSWERED, Mark(kind="hint", gap=True, alone=True))
+        answered = user_message(ANSWERED, Metadata(kind="hint", gap=True, alone=True))
         kept.insert(max(end, gaps[0]), answered)
     kept.insert(gaps[0], notice)
     return kept
@@ -218,13 +218,15 @@ def _end_of_unanswered(said: Sequence[Message], kept: Sequence[Message]) -> int:
     Such a message looks like an open task, so the notice ANSWERED goes there. A message and its
     answers are matched by `said_at`, which all messages of one turn share.
     """
-    lost = {mark_of(one).said_at for one in said if is_reaction(one)}
+    lost = {metadata_of(one).said_at for one in said if is_reaction(one)}
     for index, message in enumerate(said):
-        if message["content"] == ANSWERED and mark_of(message).gap:  # an earlier turn lost these
-            lost |= {mark_of(one).said_at for one in said[:index]}
-    lost -= {None, *(mark_of(one).said_at for one in kept if is_reaction(one))}
+        if (
+            message["content"] == ANSWERED and metadata_of(message).gap
+        ):  # an earlier turn lost these
+            lost |= {metadata_of(one).said_at for one in said[:index]}
+    lost -= {None, *(metadata_of(one).said_at for one in kept if is_reaction(one))}
     for end in range(len(kept), 0, -1):
-        mark = mark_of(kept[end - 1])
-        if mark.said_at in lost and is_of_insiders(mark) and not (mark.kind or mark.background):
+        meta = metadata_of(kept[end - 1])
+        if meta.said_at in lost and is_of_insiders(meta) and not (meta.kind or meta.background):
             return end
     return 0

@@ -16,7 +16,7 @@ from msgspec import Struct, to_builtins
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.rows import (
-    MARK,
+    METADATA,
     Begun,
     End,
     Events,
@@ -46,7 +46,7 @@ LISTED_CALLS: Final = 20
 CACHED_FOR: Final = timedelta(hours=1)
 WHOLE_TURNS: Final = 10
 WHOLE_CHARS: Final = 32_000
-"""The three limits up to which earlier turns stay *whole*, with their tool calls and results.
+"""The three limits up to which earlier turns keep their tool calls and results.
 
 Shortening a turn changes the start of the request, which ends the provider's cached prefix. So
 turns that follow each other within CACHED_FOR stay whole, until those before the last reach
@@ -124,7 +124,7 @@ class LogState:
         self.refused = ""  # the kind of refusal that the latest request met, or ''
         self.end: End | None = None
         self.draft: str | None = None  # an answer that may still be sent back
-        self.mail: list[str] = []  # the texts of the turn's events
+        self.inputs: list[str] = []  # the texts of the turn's events
         self.turn_index = len(self.messages)  # where this turn's own messages begin
         self._waiting: list[Message] = []  # held back until no call is open
 
@@ -194,12 +194,12 @@ class LogState:
         self.turn_id = row.turn_id
         self.insiders = self.insiders and row.insiders
         self.trusted = self.trusted and row.trusted
-        self.mail.append(row.text)
+        self.inputs.append(row.text)
         message: Message = {"role": "user", "content": row.text}
         if row.trusted or row.words:
-            message[MARK] = {"trusted": True} if row.trusted else {"words": row.words}
+            message[METADATA] = {"trusted": True} if row.trusted else {"words": row.words}
         elif row.insiders:
-            message[MARK] = {"insiders": True}
+            message[METADATA] = {"insiders": True}
         self._add_message(0, message)
 
     def _add_message(self, position: int, message: Message) -> None:
@@ -244,13 +244,13 @@ class LogState:
 
     def received(self) -> str:
         """The text of the events, as far as it is kept."""
-        return "\n".join([*(one.received for one in self.earlier), *self.mail])
+        return "\n".join([*(one.received for one in self.earlier), *self.inputs])
 
     def trusted_text(self) -> str:
         """The text of the events that is known to be people's own."""
         if self.trusted:
             return self.received()
-        trusted = (one for one in self.messages if one.get(MARK, {}).get("trusted"))
+        trusted = (one for one in self.messages if one.get(METADATA, {}).get("trusted"))
         return "\n".join(one["content"] for one in trusted)
 
     def open_call(self, call_id: object) -> OpenCall | None:
@@ -316,7 +316,7 @@ def _opening(start: Start) -> list[Message]:
     messages = dated(start.previous, whole[0].at if whole else start.at)
     if not summarised:
         return messages
-    summaries = {"role": "user", "content": summaries_text(summarised), MARK: {"cut": True}}
+    summaries = {"role": "user", "content": summaries_text(summarised), METADATA: {"cut": True}}
     return [*dated([summaries], summarised[0].at), *messages]
 
 
@@ -324,7 +324,7 @@ def dated(messages: Iterable[Message], at: datetime) -> list[Message]:
     """Return the messages with `at` as the date of each user message that has none."""
     date = {"said_at": to_builtins(at)}
     return [
-        {**one, MARK: date | one.get(MARK, {})} if one["role"] == "user" else one
+        {**one, METADATA: date | one.get(METADATA, {})} if one["role"] == "user" else one
         for one in messages
     ]
 
@@ -350,25 +350,25 @@ def tool_message(
     spoken: bool = False,
 ) -> Message:
     message = {"role": "tool", "tool_call_id": call.id, "content": text}
-    marks = {
+    fields = {
         "images": to_builtins(list(images)),
         "failed": failed,
         "withheld": withheld,
         "spoken": spoken,
     }
-    stated = {name: value for name, value in marks.items() if value}
-    return {**message, MARK: stated} if stated else message
+    stated = {name: value for name, value in fields.items() if value}
+    return {**message, METADATA: stated} if stated else message
 
 
 def images_of(message: Message) -> list[dict[str, str]]:
     """The `media_type` and `data` of a tool message's images."""
-    return list(message.get(MARK, {}).get("images", ()))
+    return list(message.get(METADATA, {}).get("images", ()))
 
 
 def without_images(message: Message) -> Message:
     if not images_of(message):
         return message
-    rest = {key: value for key, value in message.items() if key != MARK}
+    rest = {key: value for key, value in message.items() if key != METADATA}
     return {**rest, "content": f"{message['content']}\n{NO_IMAGES}"}
 
 

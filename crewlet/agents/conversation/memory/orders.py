@@ -13,7 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
-from crewlet.agents.conversation.memory.history import mark_of
+from crewlet.agents.conversation.memory.history import metadata_of
 from crewlet.agents.conversation.rows import Message, Note
 from crewlet.agents.trust.exposure import OPENINGS, message_in
 from crewlet.agents.trust.threads import Thread
@@ -83,10 +83,9 @@ def words_of(notes: Mapping[str, str], id: str, text: str) -> str:
 
 def told_in(messages: Iterable[Message]) -> str:
     """Return all the text that these messages present as a person's words."""
-    marked = ((one, mark_of(one)) for one in messages)
+    pairs = ((one, metadata_of(one)) for one in messages)
     return " ".join(
-        one["content"] if mark.trusted or mark.kind == "note" else mark.words
-        for one, mark in marked
+        one["content"] if meta.trusted or meta.kind == "note" else meta.words for one, meta in pairs
     )
 
 

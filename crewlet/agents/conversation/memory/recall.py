@@ -4,8 +4,8 @@ from contextlib import aclosing
 from typing import Final
 
 from crewlet.agents.conversation.log_store import Numbered
+from crewlet.agents.conversation.memory.carry_over import UNFINISHED, said_in_turn
 from crewlet.agents.conversation.memory.dialogue import as_text
-from crewlet.agents.conversation.memory.folding import UNFINISHED, said_in_turn
 from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.memory.refusals import OF_CONTENT
 from crewlet.agents.conversation.rows import Message, Replaced, Start

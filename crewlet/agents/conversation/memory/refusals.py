@@ -10,7 +10,12 @@ from itertools import takewhile
 from typing import Final
 
 from crewlet.agents.conversation.memory.dialogue import cut_to, said_in
-from crewlet.agents.conversation.memory.history import Mark, mark_of, remarked, user_message
+from crewlet.agents.conversation.memory.history import (
+    Metadata,
+    metadata_of,
+    user_message,
+    with_fields,
+)
 from crewlet.agents.conversation.memory.kept import SHORT_BYTES, gap_notice
 from crewlet.agents.conversation.rows import Message, TurnSummary
 
@@ -31,7 +36,7 @@ KEPT_TEXTS: Final = 5
 KEPT_CHARS: Final = 20_000
 """How many refused texts are remembered, and how many characters of each.
 
-They are kept in the marks of the notices, so that a thread that is read again cannot bring them
+They are kept in the metadata of the notices, so that a thread that is read again cannot bring them
 back.
 """
 
@@ -82,30 +87,30 @@ def without_suspects(said: Sequence[Message], turns: Sequence[TurnSummary]) -> l
     rest: list[Message] = []
     suspects: list[Message] = []
     for one in said:
-        mark = mark_of(one)
-        is_late = count > 0 and (mark.said_at or turns[-1].at) >= turns[-count].at
-        is_suspect = (is_late or count == len(turns)) and mark.kind != "hint"
+        meta = metadata_of(one)
+        is_late = count > 0 and (meta.said_at or turns[-1].at) >= turns[-count].at
+        is_suspect = (is_late or count == len(turns)) and meta.kind != "hint"
         (suspects if is_suspect else rest).append(one)
     if suspects:
         notice = _notice(suspects)
         if turns[-1].refused not in OF_CONTENT:  # after a server's fault, an item is read again
-            notice = remarked(notice, refused="")
+            notice = with_fields(notice, refused="")
         rest += [gap_notice(), notice]
-    notices = [index for index, one in enumerate(rest) if mark_of(one).refused]
+    notices = [index for index, one in enumerate(rest) if metadata_of(one).refused]
     for index in notices[:-KEPT_TEXTS]:
-        rest[index] = remarked(rest[index], refused="")
+        rest[index] = with_fields(rest[index], refused="")
     return rest
 
 
 def _notice(messages: Sequence[Message]) -> Message:
-    """Return the notice that replaces these messages. Its mark keeps the start of each."""
+    """Return the notice that replaces these messages. Its metadata keeps the start of each."""
     share = KEPT_CHARS // len(messages)
-    mark = Mark(
+    meta = Metadata(
         kind="hint",
         stays=True,
         alone=True,
         insiders=True,
-        said_at=mark_of(messages[0]).said_at,
+        said_at=metadata_of(messages[0]).said_at,
         refused="\n".join(one["content"][:share] for one in messages),
     )
-    return user_message(WITHHELD, mark)
+    return user_message(WITHHELD, meta)

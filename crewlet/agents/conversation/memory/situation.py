@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final
 
-from crewlet.agents.conversation.memory.history import Mark, is_mail, mark_of, user_message
+from crewlet.agents.conversation.memory.history import Metadata, is_input, metadata_of, user_message
 from crewlet.agents.models.reply import Json
 
 TIME: Final = "time"
@@ -18,7 +18,7 @@ NOTES_HEADING: Final = "Your briefing:"
 CHANGED: Final = "What you were told earlier about your {topic} no longer holds."
 
 STALE_AFTER: Final = timedelta(hours=1)
-"""Without new mail, a changed text is told only after this time, so retries add few messages."""
+"""Without new input, a changed text is told only after this time, so retries add few messages."""
 
 BEFORE_CALLS: Final = "\nThat was the state before your latest calls ran; their results are newer."
 
@@ -35,7 +35,7 @@ def news(
     found = []
     if told and not _is_due(messages[max(told.values()) :], now):
         return []
-    leads = bool(messages) and is_mail(messages[-1])
+    leads = bool(messages) and is_input(messages[-1])
     for topic, text in situation.items():
         update = _update(topic, text) if topic in told else text
         caveat = BEFORE_CALLS if resumed and text and topic not in (TIME, ANSWER) else ""
@@ -43,14 +43,16 @@ def news(
         if topic in told and messages[told[topic]]["content"] in same:
             continue
         if update:
-            mark = Mark(kind="hint", topic=topic, at=now, leads=leads)
-            found.append(user_message(update + caveat, mark))
+            meta = Metadata(kind="hint", topic=topic, at=now, leads=leads)
+            found.append(user_message(update + caveat, meta))
     return found
 
 
 def latest_by_topic(messages: Sequence[Json]) -> dict[str, int]:
     """The index of each topic's latest message."""
-    topics = ((n, mark_of(one).topic) for n, one in enumerate(messages) if one["role"] == "user")
+    topics = (
+        (n, metadata_of(one).topic) for n, one in enumerate(messages) if one["role"] == "user"
+    )
     return {topic: n for n, topic in topics if topic}
 
 
@@ -70,5 +72,5 @@ def _update(topic: str, text: str) -> str:
 
 def _is_due(since: Sequence[Json], now: datetime) -> bool:
     """Whether to tell changes now. `since` has the last told text and all later messages."""
-    has_mail = any(map(is_mail, since))
-    return has_mail or now - (mark_of(since[0]).at or now) >= STALE_AFTER
+    has_input = any(map(is_input, since))
+    return has_input or now - (metadata_of(since[0]).at or now) >= STALE_AFTER

@@ -1,8 +1,8 @@
 """Keeps a copy, which never expires, of each turn that was packed away before its end.
 
-A log's rows are packed (*folded*) into segments, which expire. But an unfinished turn may wait
-longer than that: for a person, a paused seat or the replay of its dead letter. A log whose segments
-have all expired goes on from its latest copy.
+A log's rows are packed into segments, which expire. But an unfinished turn may wait longer than
+that: for a person, a paused seat or the replay of its dead letter. A log whose segments have all
+expired goes on from its latest copy.
 """
 
 from collections.abc import Callable, Collection
@@ -38,7 +38,7 @@ class Copies:
         self._values = FencedValues(store, INTERRUPTED)
         self._key = key
         self._known: list[Span] | None = None
-        """What the last `read` found, so that a turn's fold need not read again."""
+        """What the last `read` found, so that a turn's packing need not read again."""
 
     async def read(self) -> list[Span]:
         """Return the copies, the oldest turn first."""
@@ -50,7 +50,7 @@ class Copies:
         return self._known
 
     async def follow(self, turn: Span) -> None:
-        """Update the copies before a turn is folded.
+        """Update the copies before a turn is packed.
 
         It copies the turn if that has not ended, and erases the copies of its earlier attempts.
         """

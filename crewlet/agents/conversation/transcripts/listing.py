@@ -1,7 +1,7 @@
 """Lists a seat's conversation logs, and one log's turns, page by page.
 
-A page's cost does not grow with the store. A log's new rows are *open* until they are *folded*:
-packed into one compressed value for each turn.
+A page's cost does not grow with the store. A log's new rows stay in the bucket `open` until they
+are packed into one compressed value for each turn.
 """
 
 import re
@@ -28,7 +28,7 @@ Otherwise one log with very many turns would make the search endless.
 RECENT: Final = "r"
 """The prefix of a cursor into the logs with open rows, which are listed first.
 
-Any other cursor is a position in the bucket of the folded turns.
+Any other cursor is a position in the bucket of the packed turns.
 """
 
 
@@ -42,10 +42,10 @@ async def logs_page(
 ) -> tuple[list[LogRow], str]:
     """Return a page of a seat's logs, the latest first, and the next page's cursor or ''.
 
-    Logs with open rows come first. The others are found by reading the folded turns backwards, and
+    Logs with open rows come first. The others are found by reading the packed turns backwards, and
     a log is listed at its latest turn.
     """
-    recent = await _unfolded(transcripts, handle)
+    recent = await _unpacked(transcripts, handle)
     # How many logs with open rows the earlier pages have shown: all, once the cursor is past them.
     skipped = int(cursor[1:]) if cursor.startswith(RECENT) else len(recent) if cursor else 0
     rows = sorted(recent.values(), key=_by_time, reverse=True)[skipped : skipped + limit]
@@ -61,7 +61,9 @@ async def logs_page(
         is_latest_turn = last is not None and last.revision == entry.revision
         searched += 1
         if (is_latest_turn and len(rows) == limit) or (rows and searched > SEARCHED * limit):
-            return sorted(rows, key=_by_time, reverse=True), str(store.place_of(entry.revision) + 1)
+            return sorted(rows, key=_by_time, reverse=True), str(
+                store.sequence_of(entry.revision) + 1
+            )
         if is_latest_turn:
             label = segment_of(store, entry).label
             rows.append(LogRow(label.conversation, label.at))
@@ -72,7 +74,7 @@ def _by_time(row: LogRow) -> datetime:
     return row.last_turn
 
 
-async def _unfolded(transcripts: Transcripts, handle: str) -> dict[str, LogRow]:
+async def _unpacked(transcripts: Transcripts, handle: str) -> dict[str, LogRow]:
     """The logs that have open rows, by key."""
     store = transcripts.keeping.store
     rows = {}
@@ -94,8 +96,8 @@ async def conversations_by_digest(transcripts: Transcripts, handle: str, digest:
     for key, position in (await open_logs(store, prefix)).items():
         if (span := await open_span(store, key, position)) is not None:
             found.add(span.conversation)
-    folded = await store.list(TRANSCRIPTS, prefix)
-    return found | {segment_of(store, entry).label.conversation for entry in folded}
+    packed = await store.list(TRANSCRIPTS, prefix)
+    return found | {segment_of(store, entry).label.conversation for entry in packed}
 
 
 async def turns_page(

@@ -18,7 +18,7 @@ def log_key(row_key: str) -> str:
 async def stored_spans(store: Archive, key: str) -> AsyncIterator[Span]:
     """Yield the log's open rows, its interrupted turns and its segments. Raises StoreUnavailable.
 
-    The segments come last, so that rows which a fold moves there meanwhile are not missed.
+    The segments come last, so that rows which packing moves there meanwhile are not missed.
     """
     for position in positions_in(await store.names(OPEN_TURNS, f"{key}.")):
         if span := await open_span(store, key, position):

@@ -1,8 +1,8 @@
-"""Stores the finished turns of one conversation as compressed *segments*, one for each turn.
+"""Stores the finished turns of one conversation as compressed segments, one for each turn.
 
-All segments of a conversation are successive values of one key, and each names the *place* (the
-position in the bucket) of the one before it. A segment that is too large for one value has its data
-in *parts*, under a key that all the seat's conversations share.
+All segments of a conversation are successive values of one key, and each names the sequence number
+of the one before it. A segment that is too large for one value is split into parts, under a key
+that all the seat's conversations share.
 """
 
 import asyncio
@@ -38,8 +38,8 @@ class Label(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     - `first` and `last` are the positions of its first and last row in the log.
     - `at` is when the turn started, and `until` is when the segment expires.
-    - `previous` is the place of the log's segment before it, or 0 (see `Archive.place_of`).
-    - `parts` are the places of its parts, in order.
+    - `previous` is the sequence of the log's segment before it, or 0 (see `Archive.sequence_of`).
+    - `parts` are the sequences of its parts, in order.
     """
 
     conversation: str
@@ -103,8 +103,8 @@ class Segments:
         """Return the segment's rows as a Span, or None if its parts have expired."""
         label = segment.label
         parts = [segment.data]
-        for place in label.parts:
-            if (part := await self._at(self._parts_key, place)) is None:
+        for sequence in label.parts:
+            if (part := await self._at(self._parts_key, sequence)) is None:
                 return None
             parts.append(part.value)
         data = b"".join(parts)
@@ -137,7 +137,9 @@ class Segments:
         data = await asyncio.to_thread(zlib.compress, text) if large else zlib.compress(text)
         parts = parts_of(data) if len(data) > PART_BYTES else []
         lasting = replace(TRANSCRIPTS, age_s=(age + LEAST_AGE).total_seconds())
-        places = [store.place_of(await store.put(lasting, self._parts_key, one)) for one in parts]
+        sequences = [
+            store.sequence_of(await store.put(lasting, self._parts_key, one)) for one in parts
+        ]
         continues = after is not None and after.label.log_id == turn.log_id
         label = Label(
             conversation=turn.conversation,
@@ -146,8 +148,8 @@ class Segments:
             last=turn.last,
             at=turn.starts[-1][1],
             until=until,
-            previous=store.place_of(after.revision) if after and continues else 0,
-            parts=tuple(places),
+            previous=store.sequence_of(after.revision) if after and continues else 0,
+            parts=tuple(sequences),
         )
         table = SEGMENTS.aged(age.total_seconds())
         value = label, b"" if parts else data
@@ -178,25 +180,27 @@ class Segments:
         await self._store.erase(TRANSCRIPTS, self._key, old.revision)
 
     async def last_part(self) -> int:
-        """Return the place of this log's last part, or 0 if it has none."""
-        return max((place for one in await self.all() for place in one.label.parts), default=0)
+        """Return the sequence of this log's last part, or 0 if it has none."""
+        return max(
+            (sequence for one in await self.all() for sequence in one.label.parts), default=0
+        )
 
     async def all(self) -> list[Segment]:
         """Return each stored segment, also those of an earlier log of the conversation."""
         return [segment_of(self._store, one) async for one in _values(self._store, self._key)]
 
-    async def _at(self, key: str, place: int) -> Entry | None:
-        """Return the key's value at exactly this place, or None if it has expired."""
-        entry = await self._store.following(TRANSCRIPTS, key, place) if place else None
-        return entry if entry and self._store.place_of(entry.revision) == place else None
+    async def _at(self, key: str, sequence: int) -> Entry | None:
+        """Return the key's value at exactly this sequence, or None if it has expired."""
+        entry = await self._store.following(TRANSCRIPTS, key, sequence) if sequence else None
+        return entry if entry and self._store.sequence_of(entry.revision) == sequence else None
 
 
 async def erase_parts(store: Archive, handle: str, through: int) -> None:
-    """Delete the parts of all the seat's logs, up to this place. Raises StoreUnavailable."""
+    """Delete the parts of all the seat's logs, up to this sequence. Raises StoreUnavailable."""
     key = f"{handle}.{PARTS}"
     revision = 0
     async for entry in _values(store, key):
-        if store.place_of(entry.revision) > through:
+        if store.sequence_of(entry.revision) > through:
             break
         revision = entry.revision
     if revision:
@@ -204,7 +208,7 @@ async def erase_parts(store: Archive, handle: str, through: int) -> None:
 
 
 async def _values(store: Archive, key: str) -> AsyncIterator[Entry]:
-    place = 1
-    while entry := await store.following(TRANSCRIPTS, key, place):
+    sequence = 1
+    while entry := await store.following(TRANSCRIPTS, key, sequence):
         yield entry
-        place = store.place_of(entry.revision) + 1
+        sequence = store.sequence_of(entry.revision) + 1

@@ -1,6 +1,6 @@
-"""Opens a node's conversation logs, and folds their finished turns in the background.
+"""Opens a node's conversation logs, and packs their finished turns in the background.
 
-To *fold* a turn is to pack its rows into one compressed value (see this package's docstring).
+A turn's rows are packed into one compressed value (see this package's docstring).
 """
 
 import asyncio
@@ -32,14 +32,14 @@ from crewlet.broker.coordination.store import Conflict, Store
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.context import NodeTurnContext
 
-FOLD_AFTER_S: Final = 3.0
-"""The wait between a turn's end and its fold.
+PACK_AFTER_S: Final = 3.0
+"""The wait between a turn's end and its packing.
 
 The notes of a posted answer are written after the end, and should be in the same segment.
 """
 
 AT_ONCE: Final = 16
-"""How many folds, or how many erasures of folded rows, run at the same time."""
+"""How many packings, or how many erasures of packed rows, run at the same time."""
 
 log = structlog.get_logger(__name__)
 
@@ -73,8 +73,8 @@ class _Announced:
 class Transcripts:
     """A node's conversation logs.
 
-    `on_rows` is called with a seat's handle whenever its turn has stored rows. A fold or an erasure
-    that fails or is interrupted is left to the `Sweeper`.
+    `on_rows` is called with a seat's handle whenever its turn has stored rows. Packing or an
+    erasure that fails or is interrupted is left to the `Sweeper`.
     """
 
     def __init__(
@@ -89,25 +89,25 @@ class Transcripts:
         self.retention = retention
         self._clock = clock
         self.keeping = Keeping(archive_of(store), clock, retention)
-        self._ended: dict[str, tuple[float, Transcript]] = {}  # by key, with when to fold each
+        self._ended: dict[str, tuple[float, Transcript]] = {}  # by key, with when to pack each
         self._erasures: deque[tuple[float, Erasure]] = deque()
         self._tasks = Tasks()
         self._running: set[str] = set()
         self._stopped = False
         self._frozen: set[str] = set()
-        self._folding: list[str] = []
+        self._packing: list[str] = []
         self._lent: WeakKeyDictionary[NodeTurnContext, str] = WeakKeyDictionary()
 
     async def open(
         self, handle: str, conversation: str, fence: Fence | None, event_ids: Collection[str] = ()
     ) -> StoredLog:
         """The log for one attempt at these messages."""
-        # Fold the last turn now. Otherwise each turn of a busy conversation would have to read the
-        # open rows of all turns that still wait for their fold.
+        # Pack the last turn now. Otherwise each turn of a busy conversation would have to read the
+        # open rows of all turns that still wait for their packing.
         if (due := self._ended.pop(key_of(handle, conversation), None)) is not None:
-            await self._fold(due[1])
+            await self._pack(due[1])
         stored = Transcript(
-            self.keeping, handle, conversation, fence, on_end=self._fold_soon, event_ids=event_ids
+            self.keeping, handle, conversation, fence, on_end=self._pack_soon, event_ids=event_ids
         )
         return _Announced(stored, partial(self._on_rows, handle)) if self._on_rows else stored
 
@@ -116,32 +116,32 @@ class Transcripts:
         return Transcript(self.keeping, handle, conversation)
 
     def erase_later(self, erasures: list[Erasure]) -> None:
-        """Erase these folded rows after ERASE_AFTER_S."""
+        """Erase these packed rows after ERASE_AFTER_S."""
         due = self._clock.monotonic() + ERASE_AFTER_S
         self._erasures.extend((due, one) for one in erasures)
         self._ensure("erase", self._erase_due)
 
     @property
     def backlog(self) -> int:
-        """The number of folds and erasures that wait."""
+        """The number of packings and erasures that wait."""
         return len(self._ended) + len(self._erasures)
 
     async def idle(self) -> None:
-        """Return when no fold and no erasure waits or runs."""
+        """Return when no packing and no erasure waits or runs."""
         while self._tasks:
             await asyncio.wait(list(self._tasks))
 
     def freeze(self, keys: set[str]) -> bool:
-        """Fold none of these logs until `thaw`. Return True if none is being folded or is lent.
+        """Pack none of these logs until `thaw`. Return True if none is being packed or is lent.
 
-        Call it before erasing a log. A fold writes rows that it has read earlier, so it would undo
+        Call it before erasing a log. Packing writes rows that it has read earlier, so it would undo
         the erasure.
         """
         self._frozen |= keys
         for key in keys:
             self._ended.pop(key, None)
         lent = (key for context, key in self._lent.items() if not context.over)
-        return keys.isdisjoint([*self._folding, *lent])
+        return keys.isdisjoint([*self._packing, *lent])
 
     def lend(self, handle: str, conversation: str, context: NodeTurnContext) -> None:
         """Let a turn of another conversation copy from this log. Raises StoreUnavailable."""
@@ -152,23 +152,23 @@ class Transcripts:
     def thaw(self, keys: set[str]) -> None:
         self._frozen -= keys
 
-    async def fold_with(self, key: str, fold: Callable[[], Awaitable[list[Erasure]]]) -> None:
-        """Run a fold of this log, unless it is frozen, and remove the folded rows later."""
+    async def pack_with(self, key: str, pack: Callable[[], Awaitable[list[Erasure]]]) -> None:
+        """Run a packing of this log, unless it is frozen, and remove the packed rows later."""
         if key not in self._frozen:
-            self._folding.append(key)
+            self._packing.append(key)
             try:
-                self.erase_later(await fold())
+                self.erase_later(await pack())
             finally:
-                self._folding.remove(key)
+                self._packing.remove(key)
 
     async def stop(self) -> None:
         self._stopped = True
         await self._tasks.stop(0)
 
-    def _fold_soon(self, transcript: Transcript) -> None:
+    def _pack_soon(self, transcript: Transcript) -> None:
         self._ended.pop(transcript.key, None)
-        self._ended[transcript.key] = (self._clock.monotonic() + FOLD_AFTER_S, transcript)
-        self._ensure("fold", self._fold_due)
+        self._ended[transcript.key] = (self._clock.monotonic() + PACK_AFTER_S, transcript)
+        self._ensure("fold", self._pack_due)
 
     def _ensure(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
         """Run `work` in the background, unless the task of this name is running already."""
@@ -183,20 +183,20 @@ class Transcripts:
             self._running.add(name)
             self._tasks.start(run())
 
-    async def _fold_due(self) -> None:
+    async def _pack_due(self) -> None:
         while self._ended:
             now = self._clock.monotonic()
             due = [key for key, (at, _) in islice(self._ended.items(), AT_ONCE) if at <= now]
             if not due:
-                await asyncio.sleep(FOLD_AFTER_S / 3)
-            await asyncio.gather(*(self._fold(self._ended.pop(key)[1]) for key in due))
+                await asyncio.sleep(PACK_AFTER_S / 3)
+            await asyncio.gather(*(self._pack(self._ended.pop(key)[1]) for key in due))
 
-    async def _fold(self, transcript: Transcript) -> None:
+    async def _pack(self, transcript: Transcript) -> None:
         try:
             try:
-                await self.fold_with(transcript.key, transcript.fold)
+                await self.pack_with(transcript.key, transcript.pack)
             except Conflict:
-                await self.fold_with(transcript.key, transcript.copy().refold)
+                await self.pack_with(transcript.key, transcript.copy().read_and_pack)
         except (Conflict, StoreUnavailable) as error:
             log.info("fold_postponed", key=transcript.key, reason=str(error))
 

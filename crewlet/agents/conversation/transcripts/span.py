@@ -71,9 +71,9 @@ def _span_or_parts(value: bytes) -> Span | Parts:
 STORED: Final = Codec[Span | Parts](encoded, _span_or_parts)
 
 _OPEN: Final = "{handle}.{short}.{rest}.{position}"
-OPEN: Final = StoreTable(OPEN_TURNS, _OPEN, STORED, until="it is folded", erasure="delete")
+OPEN: Final = StoreTable(OPEN_TURNS, _OPEN, STORED, until="it is packed", erasure="delete")
 OPEN_PARTS: Final = StoreTable(
-    OPEN_TURNS, _OPEN + "-{part}", BYTES, until="it is folded", erasure="delete"
+    OPEN_TURNS, _OPEN + "-{part}", BYTES, until="it is packed", erasure="delete"
 )
 """OPEN and OPEN_PARTS declare the rows that are not packed yet. `FencedValues` does their I/O."""
 

@@ -1,4 +1,4 @@
-"""Packs (*folds*) the rows of conversation logs that are still stored one by one (*open*).
+"""Compresses the rows of conversation logs that are still stored one by one, in the bucket `open`.
 
 A finished turn packs its own rows. Open rows are left after a crash, and by unfinished turns, and
 would cost the broker memory.
@@ -22,11 +22,11 @@ from crewlet.common.chores import Chore, try_each
 
 FIRST_S: Final = 5.0
 EVERY_S: Final = 300.0
-"""Open rows that have not changed between two sweeps are folded."""
+"""Open rows that have not changed between two sweeps are packed."""
 
 
 class Sweeper:
-    """Folds the logs whose open rows no longer change, except those of other nodes' seats.
+    """Packs the logs whose open rows no longer change, except those of other nodes' seats.
 
     `owner_of` returns a seat's node as this node last heard.
     """
@@ -48,15 +48,15 @@ class Sweeper:
         before = self._seen
         self._seen = await open_logs(keeping.store, "")
         idle = (log for log in self._seen.items() if log in before.items())
-        await try_each(partial(self._fold, keeping, key, position) for key, position in idle)
+        await try_each(partial(self._pack, keeping, key, position) for key, position in idle)
 
-    async def _fold(self, keeping: Keeping, key: str, position: int) -> None:
+    async def _pack(self, keeping: Keeping, key: str, position: int) -> None:
         if self._owner_of(key.partition(".")[0]) not in (None, self._node_id):
             return
         entry = await keeping.store.get(OPEN_TURNS, f"{key}.{position}")
         if entry is not None and (span := await open_span(keeping.store, key, position)):
             found = Transcript(keeping, key.partition(".")[0], span.conversation)
-            await self._transcripts.fold_with(key, partial(found.refold, entry.revision))
+            await self._transcripts.pack_with(key, partial(found.read_and_pack, entry.revision))
 
 
 async def erase_ended_turns(store: Store, open_ids: Collection[str], now: datetime) -> set[str]:
@@ -65,7 +65,7 @@ async def erase_ended_turns(store: Store, open_ids: Collection[str], now: dateti
     Return the ids in the turns that a later turn may still continue."""
     store = archive_of(store)
     ids: set[str] = set()
-    for key in await store.names(OPEN_TURNS, ""):  # first, because a fold moves them to a copy
+    for key in await store.names(OPEN_TURNS, ""):  # first, because packing moves them to a copy
         for position in positions_in([key]):
             span = await open_span(store, key.rpartition(".")[0], position)
             ids |= set() if span is None else ids_in(span)

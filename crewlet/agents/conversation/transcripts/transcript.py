@@ -1,7 +1,7 @@
-"""Reads, writes and folds one conversation's log.
+"""Reads, writes and packs one conversation's log.
 
-New rows are stored as *open* rows, under the seat's lease. To *fold* them is to pack each turn into
-one compressed *segment*. This package's docstring has the keys.
+New rows are stored one by one in the bucket `open`, under the seat's lease. Later each turn is
+packed into one compressed segment. This package's docstring has the keys.
 """
 
 import asyncio
@@ -32,8 +32,8 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events.redaction import ERASED
 
 ERASE_AFTER_S: Final = 60.0
-"""Folded rows stay this long. A reader may have read the last segment just before the fold, or from
-a leader that was deposed seconds ago; it then still finds the rows."""
+"""Packed rows stay this long. A reader may have read the last segment just before the packing, or
+from a leader that was deposed seconds ago; it then still finds the rows."""
 
 FRESH_S: Final = ERASE_AFTER_S / 2
 """The time within which a read of the log must end.
@@ -47,7 +47,7 @@ SHORT: Final = 10
 
 
 class Keeping(Struct, frozen=True):
-    """Where logs are stored, and for how long after a turn was folded."""
+    """Where logs are stored, and for how long after a turn was packed."""
 
     store: Archive
     clock: Clock
@@ -55,7 +55,7 @@ class Keeping(Struct, frozen=True):
 
 
 class Erasure(Struct, frozen=True):
-    """Arguments of `Archive.erase`, to delete open rows that have been folded."""
+    """Arguments of `Archive.erase`, to delete open rows that have been packed."""
 
     bucket: Bucket
     selection: str
@@ -103,9 +103,9 @@ class Transcript:
         self._segments = Segments(store, self.key)
         self._copies = Copies(store, self.key)
         self._open = FencedValues(store, OPEN_TURNS, fence)
-        self._folded: Segment | None = None
+        self._packed: Segment | None = None
         self._known: Span | None = None
-        """The rows from the start of the last folded turn on."""
+        """The rows from the start of the last packed turn on."""
         self._last_key = ""
         self._ended = False
         self._fresh_until = 0.0
@@ -127,7 +127,7 @@ class Transcript:
     async def attempts(self, ids: Collection[str]) -> list[Numbered]:
         """Return the rows of each turn that has one of these turn or event ids.
 
-        It searches the known turns, and the copies that a fold keeps of unfinished ones.
+        It searches the known turns, and the copies that packing keeps of unfinished ones.
         """
         turns = [*await self._copies.read(), *turns_of(self._known)]
         return [turn.decoded() for turn in turns if not ids_in(turn).isdisjoint(ids)]
@@ -135,16 +135,16 @@ class Transcript:
     async def _load(self) -> None:
         """Read the last segment and the open rows after it, and set `last` and `log_id`."""
         self._fresh_until = self._keeping.clock.monotonic() + FRESH_S
-        self._folded = folded = await self._segments.last()
+        self._packed = packed = await self._segments.last()
         known = await self._rows_before_open()
         listed: list[int] = []
         if known is None:
             naming = self._store.names(OPEN_TURNS, f"{self.key}.")
             names, copies = await asyncio.gather(naming, self._copies.read())
             listed = positions_in(names)
-            known = copies[-1] if copies and folded is None else None
-        self.last = known.last if known else folded.label.last if folded else 0
-        has_only_open_rows = folded is None and known is None
+            known = copies[-1] if copies and packed is None else None
+        self.last = known.last if known else packed.label.last if packed else 0
+        has_only_open_rows = packed is None and known is None
         ended_at: datetime | None = None
         # Read the open rows in order. `known` is what has been read so far, and `listed` has the
         # positions that the store has listed, with which the loop gets past expired rows.
@@ -185,7 +185,7 @@ class Transcript:
         return any(turn.ended and ids_in(turn).isdisjoint(self._event_ids) for turn in latest)
 
     async def _rows_before_open(self) -> Span | None:
-        return None if self._folded is None else await self._segments.rows_of(self._folded)
+        return None if self._packed is None else await self._segments.rows_of(self._packed)
 
     async def append(self, *rows: Row) -> None:
         """Write the next rows together. Raises Fenced, or StoreUnavailable if that is unknown."""
@@ -216,8 +216,8 @@ class Transcript:
         for turn in reversed(turns_of(self._known)):
             yield turn
         before = self._known.first
-        async for segment in self._segments.back_from(self._folded):
-            # A turn that got more rows after its fold is also in the next segment.
+        async for segment in self._segments.back_from(self._packed):
+            # A turn that got more rows after its packing is also in the next segment.
             if segment.label.log_id == self.log_id and segment.label.first < before:
                 if (rows := await self._segments.rows_of(segment)) is None:
                     return
@@ -233,7 +233,7 @@ class Transcript:
         await self._load()
         if self.last:
             await self.append(Note(key=ERASED, text=""))
-            # The open rows go first, because a fold would make a segment of them.
+            # The open rows go first, because packing would make a segment of them.
             if (empty := await store.get(OPEN_TURNS, self._last_key)) is not None:
                 await store.erase(OPEN_TURNS, f"{self.key}.", empty.revision - 1)
         if copies := await store.list(INTERRUPTED, f"{self.key}."):
@@ -243,7 +243,7 @@ class Transcript:
     async def rewrite(self, edit: Callable[[Span], Span]) -> None:
         """Store the log again with its rows edited, and delete all that it was stored in before.
 
-        No turn may use the log, and no node may fold it, until a call has succeeded. The old parts
+        No turn may use the log, and no node may pack it, until a call has succeeded. The old parts
         of segments stay until `erase_parts`. Raises StoreUnavailable.
         """
         store = self._store
@@ -251,50 +251,50 @@ class Transcript:
             await self._copies.rewrite(edit)
             if open_rows := await store.list(OPEN_TURNS, f"{self.key}."):
                 await self._load()
-                await self._fold_rows(self._known and edit(self._known))
+                await self._pack_rows(self._known and edit(self._known))
                 through = max(one.revision for one in open_rows)
                 await store.erase(OPEN_TURNS, f"{self.key}.", through)
             await self._segments.rewrite(edit, self._keeping.clock.now())
         except Conflict as error:
             raise StoreUnavailable("the log changed while it was rewritten; try again") from error
 
-    async def fold(self) -> list[Erasure]:
-        """Fold the rows that this object has read or written, and return what to erase later.
+    async def pack(self) -> list[Erasure]:
+        """Pack the rows that this object has read or written, and return what to erase later.
 
-        Raises StoreUnavailable, or Conflict if another object has folded some of them. `refold`
-        then does the rest.
+        Raises StoreUnavailable, or Conflict if another object has packed some of them.
+        `read_and_pack` then does the rest.
         """
         known = self._known
         key = self._last_key
-        await self._fold_rows(known)
+        await self._pack_rows(known)
         entry = await self._store.get(OPEN_TURNS, key) if key else None
         return [] if entry is None else [Erasure(OPEN_TURNS, f"{self.key}.", entry.revision)]
 
-    async def refold(self, through: int = 0) -> list[Erasure]:
-        """Read the log and fold it. Return the erasures of its open rows.
+    async def read_and_pack(self, through: int = 0) -> list[Erasure]:
+        """Read the log and pack it. Return the erasures of its open rows.
 
-        `through` is the revision of an open row that the caller has read. If the fold finds no open
-        row, the rows up to that one are erased.
+        `through` is the revision of an open row that the caller has read. If the packing finds no
+        open row, the rows up to that one are erased.
         """
         await self._load()
-        erasures = await self.fold()
+        erasures = await self.pack()
         if through and not erasures:
             erasures.append(Erasure(OPEN_TURNS, f"{self.key}.", through))
         return erasures
 
-    async def _fold_rows(self, known: Span | None) -> None:
+    async def _pack_rows(self, known: Span | None) -> None:
         keeping = self._keeping
         for turn in turns_of(known):
-            await self._fold_turn(turn, keeping.clock.now() + keeping.retention)
+            await self._pack_turn(turn, keeping.clock.now() + keeping.retention)
 
     def _lacks(self, span: Span) -> bool:
         """Whether the span reaches beyond the last segment."""
-        return self._folded is None or self._folded.label.last < span.last
+        return self._packed is None or self._packed.label.last < span.last
 
-    async def _fold_turn(self, turn: Span, until: datetime) -> None:
+    async def _pack_turn(self, turn: Span, until: datetime) -> None:
         if self._lacks(turn):
             await self._copies.follow(turn)
             reached("fold_before_segment")
             now = self._keeping.clock.now()
-            self._folded = await self._segments.append(turn, self._folded, until, now)
+            self._packed = await self._segments.append(turn, self._packed, until, now)
             reached("fold_after_segment")

@@ -73,7 +73,7 @@ class OldLog:
 
 
 class _Moved(Transcript):
-    """A `Transcript` whose first rows are in format 2, so that folding it moves them.
+    """A `Transcript` whose first rows are in format 2, so that packing it moves them.
 
     `latest` has the old rows of its latest turn.
     """
@@ -89,14 +89,14 @@ class _Moved(Transcript):
         is_behind = known is None or (known.log_id == old.log_id and known.last < old.last)
         return old if is_behind else known
 
-    async def _fold_rows(self, known: Span | None) -> None:
+    async def _pack_rows(self, known: Span | None) -> None:
         old = self._latest
         if self._lacks(old):
-            label = self._folded.label if self._folded else None
+            label = self._packed.label if self._packed else None
             first = label.first if label and label.log_id == old.log_id else 0
             async for turn in _turns(self._old, old, first):
-                await self._fold_turn(turn, turn.starts[-1][1] + self._keeping.retention)
-        await super()._fold_rows(known)
+                await self._pack_turn(turn, turn.starts[-1][1] + self._keeping.retention)
+        await super()._pack_rows(known)
 
 
 async def _turns(log: OldLog, like: Span, first: int) -> AsyncIterator[Span]:
@@ -141,7 +141,9 @@ async def _move(keeping: Keeping, entry: Entry) -> None:
     try:
         old = OldLog(store, handle, msgspec.json.decode(entry.value, type=Head))
         if (latest := await old.latest()) is not None:
-            await _Moved(keeping, handle, old, latest).refold()  # the sweeper erases open rows
+            await _Moved(
+                keeping, handle, old, latest
+            ).read_and_pack()  # the sweeper erases open rows
             if last := await store.get(CONVERSATIONS, f"{old.prefix}{latest.last}"):
                 await store.erase(CONVERSATIONS, old.prefix, last.revision)
     except (msgspec.MsgspecError, UnreadableRow) as error:  # the node must still start

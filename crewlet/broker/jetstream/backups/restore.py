@@ -43,7 +43,7 @@ from crewlet.broker.jetstream.wire.api import (
     timestamp,
 )
 from crewlet.broker.jetstream.wire.connection import NoResponders
-from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, Subscriber
 from crewlet.broker.snapshots import PLAN, Plan, file_of
 from crewlet.errors import BrokerRefused
 
@@ -77,7 +77,7 @@ class Restore:
         self._topology = topology
         self._folder = folder
         self._plan: Plan | None = None
-        self._answering: list[Route] = []
+        self._answering: list[Subscriber] = []
         self._address = f"{QUESTION}.{secrets.token_hex(8)}"
         self._said = time.monotonic()
 
@@ -89,7 +89,9 @@ class Restore:
         if self._folder is not None and (self._folder / PLAN).exists():
             self._plan = msgspec.json.decode((self._folder / PLAN).read_bytes(), type=Plan)
             subjects = (QUESTION, self._address)
-            self._answering = [self._api.connection.route(one, self._answer) for one in subjects]
+            self._answering = [
+                self._api.connection.add_subscriber(one, self._answer) for one in subjects
+            ]
 
     def _answer(self, question: NatsMessage) -> None:
         self._api.connection.send(question.reply, b"yes")
@@ -105,8 +107,8 @@ class Restore:
             await self._restore_all(self._plan, self._folder)
         (self._folder / PLAN).unlink()
         await asyncio.to_thread(shutil.rmtree, self._folder)
-        for route in self._answering:
-            self._api.connection.drop(route)
+        for subscriber in self._answering:
+            self._api.connection.drop(subscriber)
         self._plan = None
 
     async def wait_for_another(self) -> None:

@@ -257,11 +257,11 @@ def _late(message: NatsMessage, number: int) -> Late:
 @contextlib.contextmanager
 def _inbox(api: Api) -> Iterator[tuple[str, asyncio.Queue[NatsMessage]]]:
     heard: asyncio.Queue[NatsMessage] = asyncio.Queue()
-    route = api.connection.route(api.connection.new_inbox(), heard.put_nowait)
+    subscriber = api.connection.add_subscriber(api.connection.new_inbox(), heard.put_nowait)
     try:
-        yield route.subject, heard
+        yield subscriber.subject, heard
     finally:
-        api.connection.drop(route)
+        api.connection.drop(subscriber)
 
 
 async def _next(heard: asyncio.Queue[NatsMessage], stream: str) -> NatsMessage:

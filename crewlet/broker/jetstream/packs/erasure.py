@@ -13,7 +13,7 @@ from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.batch_write import EXPECT, TTL
 from crewlet.broker.jetstream.erasure import AT_ONCE, erase_messages
 from crewlet.broker.jetstream.packs.format import PACKED_AT, SLOTS, encode, members_of
-from crewlet.broker.jetstream.packs.reader import next_rest
+from crewlet.broker.jetstream.packs.reader import next_remainder
 from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.jetstream.wire.api import Api, Stored, timestamp
 
@@ -30,31 +30,33 @@ async def erase_events(api: Api, positions: Sequence[int]) -> None:
 
 
 async def _erase_from(api: Api, pack: int, slots: set[int]) -> None:
-    """Store the pack's other events as its rest, and then erase each earlier version of it."""
+    """Store the pack's other events as its remainder, and then erase each earlier version of it."""
     if not (versions := await _versions(api, pack)):
         return
     newest = versions[-1]
     members = members_of(newest.subject, newest.body)
     kept = [None if slot in slots else one for slot, one in enumerate(members, 1)]
-    if any(kept) and kept == members:  # an interrupted erasure has stored this rest
+    if any(kept) and kept == members:  # an interrupted erasure has stored this remainder
         versions.pop()
     elif any(kept):
-        await _store_rest(api, pack, newest, encode(kept))
+        await _store_remainder(api, pack, newest, encode(kept))
         reached("after_pack_rest")
     for version in versions:  # oldest first, because readers take the oldest that is left
         await erase_messages(api, names.EVENTS, [version.sequence])
 
 
 async def _versions(api: Api, pack: int) -> list[Stored]:
-    """Return the pack, if it is still stored, and its rests, oldest first."""
+    """Return the pack, if it is still stored, and its remainders, oldest first."""
     original = await api.message(names.EVENTS, {"seq": pack})
     versions = [] if original is None else [original]
-    while rest := await next_rest(api, pack, (versions[-1].sequence if versions else pack) + 1):
-        versions.append(rest)
+    while remainder := await next_remainder(
+        api, pack, (versions[-1].sequence if versions else pack) + 1
+    ):
+        versions.append(remainder)
     return versions
 
 
-async def _store_rest(api: Api, pack: int, newest: Stored, body: bytes) -> None:
+async def _store_remainder(api: Api, pack: int, newest: Stored, body: bytes) -> None:
     """Store the version after `newest`. It expires when the pack would have."""
     is_first = newest.sequence == pack
     packed_at = newest.at if is_first else timestamp(newest.headers[PACKED_AT])

@@ -3,8 +3,8 @@
 A pack's body is a MessagePack array with the topic and the JSON of each event. Its subject names
 the types that it has, so that the server can select the packs with one type.
 
-A stored message cannot be changed. So an erasure stores the other events of a pack again, as its
-*rest*, with nil for each erased one. The subject of a rest has the sequence of its pack.
+A stored message cannot be changed. So an erasure stores the other events of a pack again, with nil
+for each erased one. The subject of this remainder has the sequence of its pack.
 """
 
 from collections.abc import Collection, Sequence
@@ -33,7 +33,7 @@ SLOTS: Final = 256
 """The positions of one message. The first is that of an event that is stored alone."""
 
 PACKED_AT: Final = "Crewlet-Packed-At"
-"""The header of a rest that says when its pack was stored."""
+"""The header of a remainder that says when its pack was stored."""
 
 type Member = tuple[str, bytes]
 """An event's topic and JSON."""
@@ -70,7 +70,7 @@ def encode(members: Sequence[Member | None]) -> bytes:
 
 
 def members_of(subject: str, body: bytes) -> list[Member | None]:
-    """Return what a pack or a rest has. A damaged one counts as empty, as a damaged event does."""
+    """Return what a pack or a remainder has. A damaged one counts as empty."""
     try:
         return _members.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
@@ -79,7 +79,7 @@ def members_of(subject: str, body: bytes) -> list[Member | None]:
 
 
 def events_in(message: Stored, sequence: int, pattern: str) -> list[RetainedEvent]:
-    """Return the matching events of a message. For a rest, `sequence` is that of its pack."""
+    """Return the matching events of a message. For a remainder, `sequence` is that of its pack."""
     first = sequence * SLOTS
     if not topics.is_pack(message.subject):
         return [RetainedEvent(first, message.subject, message.body)]

@@ -60,15 +60,15 @@ class EventReader:
                 yield [event for one in found for event in events_in(one, one.sequence, pattern)]
             return
         last = await self._history.end(names.EVENTS, topics.ALL) or 0
-        rests = _Rests(self._history, at)
+        remainders = _Remainders(self._history, at)
         done = 0
         while done < last:
             pages = [await self._first_page(one, at) for one in (pattern, packs)]
             done = min([last, *(page[-1].sequence for page in pages if page)])
-            # A rest is stored before its pack is erased. So if the pages lack a pack, this finds
-            # its rest.
-            await rests.catch_up()
-            messages: dict[int, Stored | None] = dict.fromkeys(rests.take_through(done))
+            # A remainder is stored before its pack is erased. So if the pages lack a pack, this
+            # finds its remainder.
+            await remainders.catch_up()
+            messages: dict[int, Stored | None] = dict.fromkeys(remainders.take_through(done))
             messages |= {
                 one.sequence: one for page in pages for one in page if one.sequence <= done
             }
@@ -87,7 +87,7 @@ class EventReader:
 
     async def _events_of(self, sequence: int) -> list[RetainedEvent]:
         message = await self._api.message(names.EVENTS, {"seq": sequence})
-        message = message or await next_rest(self._api, sequence, sequence)
+        message = message or await next_remainder(self._api, sequence, sequence)
         return [] if message is None else events_in(message, sequence, topics.EVENTS)
 
     async def _first_page(self, pattern: str, at: int | datetime) -> list[Stored]:
@@ -97,11 +97,11 @@ class EventReader:
     async def _unpacked(
         self, messages: Mapping[int, Stored | None], pattern: str
     ) -> AsyncIterator[list[RetainedEvent]]:
-        """Yield the events of these messages in pages. None stands for a pack that has a rest."""
+        """Yield the events of these messages in pages. None is a pack with a remainder."""
         page: list[RetainedEvent] = []
         for sequence in sorted(messages):
             # The oldest version counts, so that the repeat of an interrupted erasure finds it.
-            if message := messages[sequence] or await next_rest(self._api, sequence, 1):
+            if message := messages[sequence] or await next_remainder(self._api, sequence, 1):
                 page += events_in(message, sequence, pattern)
             if len(page) >= PAGE:
                 yield page
@@ -110,15 +110,15 @@ class EventReader:
             yield page
 
 
-async def next_rest(api: Api, pack: int, start: int) -> Stored | None:
-    """Return the first rest of the pack with this sequence, from the sequence `start` on."""
+async def next_remainder(api: Api, pack: int, start: int) -> Stored | None:
+    """Return the first remainder of the pack with this sequence, from the sequence `start` on."""
     return await api.message(names.EVENTS, {"seq": start, "next_by_subj": topics.pack_rest(pack)})
 
 
-class _Rests:
-    """The sequences of the packs from `start` on that have a rest.
+class _Remainders:
+    """The sequences of the packs from `start` on that have a remainder.
 
-    A rest is newer than its pack, so only those from `start` on are read.
+    A remainder is newer than its pack, so only those from `start` on are read.
     """
 
     def __init__(self, history: History, start: int | datetime) -> None:
@@ -129,12 +129,12 @@ class _Rests:
 
     async def catch_up(self) -> None:
         async for page in self._history.since(names.EVENTS, topics.PACK_RESTS, self._unread):
-            for rest in page:
-                pack = int(rest.subject.rpartition(".")[2])
+            for remainder in page:
+                pack = int(remainder.subject.rpartition(".")[2])
                 if isinstance(self._start, int):
                     is_wanted = pack >= self._start
                 else:
-                    is_wanted = timestamp(rest.headers[PACKED_AT]) >= self._start
+                    is_wanted = timestamp(remainder.headers[PACKED_AT]) >= self._start
                 if is_wanted:
                     heapq.heappush(self._packs, pack)
             self._unread = page[-1].sequence + 1

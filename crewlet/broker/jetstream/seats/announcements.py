@@ -22,7 +22,7 @@ from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.jetstream.wire.api import Api, ApiError
 from crewlet.broker.jetstream.wire.parser import LARGE_BYTES
 from crewlet.broker.jetstream.wire.silences import ELECTION_S
-from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route, status
+from crewlet.broker.jetstream.wire.subscription import NatsMessage, Subscriber, status
 
 BATCH: Final = 1024
 """Announcements of one pull. This bounds what is on its way to a slow node: about 250 KiB."""
@@ -57,7 +57,7 @@ class _Consumer:
 
     def __init__(self) -> None:
         self.name = f"{names.ANNOUNCER_PREFIX}{secrets.token_hex(8)}"
-        self.route: Route | None = None
+        self.subscriber: Subscriber | None = None
         self.delivered = 0  # the number of the last delivery
         self.batch = BATCH
         self.left = 0  # deliveries that the open pull may still bring
@@ -135,8 +135,8 @@ class Announcements:
         self._consumer = None
         if consumer is None:
             return
-        if consumer.route is not None:
-            self._connection.drop(consumer.route)
+        if consumer.subscriber is not None:
+            self._connection.drop(consumer.subscriber)
         if self._connection.connected:  # otherwise the server deletes it after INACTIVE_S
             with contextlib.suppress(NotLive, Unavailable):
                 subject = f"$JS.API.CONSUMER.DELETE.{names.AGENT}.{consumer.name}"
@@ -179,19 +179,19 @@ class Announcements:
         verb = f"CONSUMER.CREATE.{names.AGENT}.{consumer.name}"
         accepted = (await self._api.call(verb, request, wait_s))["config"]
         consumer.batch = min(BATCH, accepted.get("max_batch") or BATCH)  # the server's limit
-        consumer.route = self._connection.route(
+        consumer.subscriber = self._connection.add_subscriber(
             self._connection.new_inbox(), lambda message: self._deliver(consumer, message)
         )
         self._consumer = consumer
         self._pull(consumer)
 
     def _pull(self, consumer: _Consumer) -> None:
-        assert consumer.route is not None
+        assert consumer.subscriber is not None
         consumer.left = consumer.batch
         request = msgspec.json.encode(_PULL | {"batch": consumer.batch})
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{names.AGENT}.{consumer.name}"
         with contextlib.suppress(NotLive, Unavailable):  # `_check` notices the silence
-            self._connection.send(subject, request, consumer.route.subject)
+            self._connection.send(subject, request, consumer.subscriber.subject)
 
     def _check(self) -> None:
         """Run each HEARTBEAT_S, and replace a consumer that has been silent for too long."""

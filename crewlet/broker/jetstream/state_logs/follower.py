@@ -102,7 +102,7 @@ class JetStreamFollower:
         """When each open pull counts as ended, by its reply subject."""
         self._numbers = itertools.count(1)
         self._inbox = connection.new_inbox()
-        self._route = connection.route(f"{self._inbox}.*", self._on_message)
+        self._subscriber = connection.add_subscriber(f"{self._inbox}.*", self._on_message)
         self._timer = self._loop.call_later(HEARTBEAT_S, self._check)
         connection.on_up.append(self._on_reconnect)
         self._loop.call_soon(self._report, context=self._context)
@@ -126,7 +126,7 @@ class JetStreamFollower:
         self._timer.cancel()
         self._connection.on_up.remove(self._on_reconnect)
         with contextlib.suppress(BrokerError):
-            self._connection.drop(self._route)
+            self._connection.drop(self._subscriber)
             if self._connection.connected:
                 self._connection.send(
                     f"$JS.API.CONSUMER.DELETE.{self._consumer}", reply=self._inbox

@@ -128,13 +128,15 @@ class OldDurables:
             if len(pending) >= durable.pending:
                 complete.set()
 
-        route = self._connection.route(f"{NAKED}.{names.AGENT}.{durable.name}", on_advisory)
+        subscriber = self._connection.add_subscriber(
+            f"{NAKED}.{names.AGENT}.{durable.name}", on_advisory
+        )
         try:
             await self._hand_back(durable, candidates)
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(complete.wait(), WAIT_S)
         finally:
-            self._connection.drop(route)
+            self._connection.drop(subscriber)
         now = await self.refresh(durable)
         if now.delivered != durable.delivered:
             raise _probed_twice(durable)
@@ -189,13 +191,13 @@ class OldDurables:
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{names.AGENT}.{durable.name}"
         request = msgspec.json.encode({"batch": durable.pending, "no_wait": True})
         # A delivery keeps the subject of its message, so it needs a subscription of its own.
-        route = self._connection.route(f"_INBOX.{secrets.token_hex(12)}", on_message)
+        subscriber = self._connection.add_subscriber(f"_INBOX.{secrets.token_hex(12)}", on_message)
         try:
-            self._connection.send(subject, request, route.subject)
+            self._connection.send(subject, request, subscriber.subject)
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(ended.wait(), WAIT_S)
         finally:
-            self._connection.drop(route)
+            self._connection.drop(subscriber)
         return received
 
 

@@ -5,11 +5,9 @@ These use private members of the pinned nats-py (docs/internals/adr/0003):
 * sending is synchronous: a call of nats-py may block behind a stalled socket, and it swallows
   the cancellation that a deadline is made of;
 * a delivery reaches its receiver inside the read loop, without a queue and a task per message;
-* `barrier` waits for all commands: nats-py writes its PING ahead of those in its buffer;
+* `barrier`, a round trip of PING and PONG, waits for all commands: nats-py writes its PING ahead of
+  those in its buffer;
 * an abandoned PING does not kill the read loop (a cancelled pong future does, in nats-py).
-
-In this file a *route* is a subscription, a *barrier* is a round trip of PING and PONG, and a
-*verdict* is an ack or a nak.
 """
 
 import asyncio
@@ -43,7 +41,7 @@ from crewlet.broker.jetstream.wire.silences import NoAnswer, Silences
 from crewlet.broker.jetstream.wire.subscription import (
     Deliver,
     NatsMessage,
-    Route,
+    Subscriber,
     header_block,
     status,
 )
@@ -186,7 +184,7 @@ class NatsConnection:
         self._address = address
         self._client: NatsClient | None = None
         self._live = False
-        self._routes: dict[int, Route] = {}
+        self._subscribers: dict[int, Subscriber] = {}
         self._numbers = itertools.count(1)
         self._barriers: set[asyncio.Future[None]] = set()
         self._asked = PendingRequests(self.forget)
@@ -226,7 +224,7 @@ class NatsConnection:
         """Connect for the first time: the errors are those of `dial`."""
         self._adopt(await dial(self._address, self._hooks(), wait_s))
         self._live = True
-        self.route(f"{self._inbox}.*", self._asked.answered)
+        self.add_subscriber(f"{self._inbox}.*", self._asked.answered)
 
     async def close(self) -> None:
         """Flush and disconnect. Every waiting request fails with NotLive."""
@@ -239,7 +237,7 @@ class NatsConnection:
         self._client = None
         if client is not None:
             await hang_up(client)
-        self._routes.clear()
+        self._subscribers.clear()
         if self._gone is not None and not self._gone.done():
             self._gone.set_result(None)
 
@@ -411,11 +409,11 @@ class NatsConnection:
     def new_inbox(self) -> str:
         return f"{self._inbox}-{next(self._numbers)}"
 
-    def route(self, subject: str, deliver: Deliver) -> Route:
+    def add_subscriber(self, subject: str, deliver: Deliver) -> Subscriber:
         """Receive what is sent to `subject` from now on, across reconnects."""
-        route = Route(subject, deliver)
-        self._attach(self._current(), route)
-        return route
+        subscriber = Subscriber(subject, deliver)
+        self._attach(self._current(), subscriber)
+        return subscriber
 
     async def confirm(self, wait_s: float) -> bool:
         """`barrier` for a new route. Raises BrokerRefused if the server refuses a subscription."""
@@ -429,36 +427,36 @@ class NatsConnection:
     async def check_subscriptions(self, number: int, wait_s: float) -> None:
         """Raise BrokerRefused unless the connection may have `number` subscriptions in all."""
         # No request reports the limit, so try it out with subscriptions that are dropped again.
-        spare = range(number - len(self._routes))
-        routes = [self.route(self.new_inbox(), lambda _: None) for _ in spare]
+        spare = range(number - len(self._subscribers))
+        subscribers = [self.add_subscriber(self.new_inbox(), lambda _: None) for _ in spare]
         try:
             await self.confirm(wait_s)
         finally:
-            for route in routes:
-                self.drop(route)
+            for subscriber in subscribers:
+                self.drop(subscriber)
 
-    async def unroute(self, route: Route, wait_s: float) -> bool:
+    async def unroute(self, subscriber: Subscriber, wait_s: float) -> bool:
         """Unsubscribe. True if everything that the server sent until then was delivered."""
-        if not route.open:
+        if not subscriber.open:
             return True
-        route.open = False
+        subscriber.open = False
         client = self._current()
         if client.is_connected:
-            self._push(client, command.unsub_cmd(route.sid, 0))
+            self._push(client, command.unsub_cmd(subscriber.sid, 0))
         try:
             return await self.barrier(wait_s)
         finally:
-            self._detach(route)
+            self._detach(subscriber)
 
-    def drop(self, route: Route) -> None:
+    def drop(self, subscriber: Subscriber) -> None:
         """Unsubscribe at once and discard what is on its way."""
-        if not route.open:
+        if not subscriber.open:
             return
-        route.open = False
-        self._detach(route)
+        subscriber.open = False
+        self._detach(subscriber)
         client = self._client
         if client is not None and client.is_connected:
-            self._push(client, command.unsub_cmd(route.sid, 0))
+            self._push(client, command.unsub_cmd(subscriber.sid, 0))
 
     # -- inside ----------------------------------------------------------------------------
 
@@ -487,29 +485,31 @@ class NatsConnection:
         if self._client is not None:
             write_or_wait(self._client)
 
-    def _attach(self, client: Client, route: Route) -> None:
+    def _attach(self, client: Client, subscriber: Subscriber) -> None:
         client._sid += 1
-        route.sid = client._sid
+        subscriber.sid = client._sid
         # No limit: messages are never queued here, so none may be dropped as a slow consumer's.
-        subscription = Subscription(client, route.sid, route.subject, pending_bytes_limit=0)
-        subscription._pending_queue = route  # type: ignore[assignment]
-        client._subs[route.sid] = subscription
-        self._routes[route.sid] = route
+        subscription = Subscription(
+            client, subscriber.sid, subscriber.subject, pending_bytes_limit=0
+        )
+        subscription._pending_queue = subscriber  # type: ignore[assignment]
+        client._subs[subscriber.sid] = subscription
+        self._subscribers[subscriber.sid] = subscriber
         if client.is_connected:  # else the reconnect replays the table
-            self._push(client, command.sub_cmd(route.subject, "", route.sid))
+            self._push(client, command.sub_cmd(subscriber.subject, "", subscriber.sid))
 
-    def _detach(self, route: Route) -> None:
-        self._routes.pop(route.sid, None)
+    def _detach(self, subscriber: Subscriber) -> None:
+        self._subscribers.pop(subscriber.sid, None)
         if self._client is not None:
-            self._client._subs.pop(route.sid, None)
+            self._client._subs.pop(subscriber.sid, None)
 
     def _adopt(self, client: NatsClient) -> None:
-        """Use a newly connected client, and subscribe it to all routes."""
+        """Use a newly connected client, and subscribe it to all subscribers."""
         self._client = client
-        routes = list(self._routes.values())
-        self._routes = {}
-        for route in routes:
-            self._attach(client, route)
+        subscribers = list(self._subscribers.values())
+        self._subscribers = {}
+        for subscriber in subscribers:
+            self._attach(client, subscriber)
 
     # -- connection events ---------------------------------------------------------------
 

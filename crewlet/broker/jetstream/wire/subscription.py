@@ -28,8 +28,8 @@ class NatsMessage(Struct, frozen=True):
 Deliver = Callable[[NatsMessage], None]
 
 
-class Route:
-    """A NATS subscription that outlives reconnects. It is not a route of the company file.
+class Subscriber:
+    """A NATS subscription that outlives reconnects. It is not a subscriber of the company file.
 
     `deliver` is called inside the connection's read loop. `sid` is the subscription's id in the
     NATS protocol, and `open` is False once the subscription was dropped.

@@ -13,7 +13,7 @@ from typing import Final
 from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
 from crewlet.agents.conversation.rows import Note, Start
 from crewlet.agents.conversation.transcripts.service import logs_of
-from crewlet.agents.programs.places import HOMES, place_for
+from crewlet.agents.programs.folder_names import HOMES, folder_name
 from crewlet.agents.programs.sessions import noted
 from crewlet.agents.workspaces.service import Record
 from crewlet.agents.workspaces.tree import remove_tree
@@ -82,10 +82,10 @@ class CheckoutEraser(Eraser):
 
     async def erase_here(self, scope: Scope) -> None:
         await self._end_runs()
-        places = [place_for(handle, name) for handle, name in scope.of("log")]
+        places = [folder_name(handle, name) for handle, name in scope.of("log")]
         for path, record in self._checkouts(scope):
             if record.conversation:
-                places.append(place_for(record.seat, record.origin.branch))
+                places.append(folder_name(record.seat, record.origin.branch))
                 if workspaces := self._host.workspaces():
                     await workspaces.erase(path, record)
         await asyncio.to_thread(self._delete_sessions, places, scope.of("session"))

@@ -16,7 +16,7 @@ import psutil
 import structlog
 
 from crewlet import topics
-from crewlet.agents.programs.places import HOMES, place_of, seat_at
+from crewlet.agents.programs.folder_names import HOMES, run_folder_name, seat_at
 from crewlet.agents.programs.run_folder import LOSSES, RUNS, RunFolder
 from crewlet.common.chores import Chore, try_each
 from crewlet.errors import NodeRefused, SeatBlocked
@@ -67,7 +67,7 @@ class Runners:
         handle = turn.seat.handle
         company = self._host.company()
         seat = company.seat(handle)
-        place = place_of(turn)
+        place = run_folder_name(turn)
         if (handler := seat and company.handler_of(seat)) and handler.program:
             self._known.add(place)
         return self._alone(turn, place) if place in self._known else None
@@ -144,7 +144,7 @@ class Runners:
             return
         turns = host.turns.tally(handle).turns
         rows = (run for run in await host.runs.all(handle) if not run.over)
-        live = (run for run in rows if run.process and (run.process.place or handle) == place)
+        live = (run for run in rows if run.process and (run.process.folder or handle) == place)
         run = next((run for run in live if run.origin.node == host.node_id), None)
         async with self._clearing:
             # If the seat has had a turn during the reads above, they are out of date.

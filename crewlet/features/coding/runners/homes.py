@@ -6,7 +6,7 @@ from typing import Final
 
 from actors.ports import Clock
 from crewlet.agents.conversation.memory.log_state import KEPT_FOR
-from crewlet.agents.programs.places import HOMES, WORK, place_for
+from crewlet.agents.programs.folder_names import HOMES, WORK, folder_name
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.agents.workspaces.tree import remove_tree
 
@@ -20,7 +20,7 @@ def delete_unused_homes(data: Path, clock: Clock) -> None:
     It blocks, and may raise OSError.
     """
     checkouts = Workspaces(data, data, clock).records().values()
-    needed = {place_for(record.seat, record.origin.branch) for record in checkouts}
+    needed = {folder_name(record.seat, record.origin.branch) for record in checkouts}
     for place in (data / HOMES).glob("*"):
         # A conversation's session lasts as long as its log.
         is_of_branch = "~" in place.name and not any(place.glob(f"*/{WORK}"))

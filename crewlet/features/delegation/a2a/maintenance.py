@@ -22,7 +22,7 @@ from actors.ports import BrokerError
 from actors.retry import level_of
 from crewlet import topics
 from crewlet.broker.coordination.store import CHANNELS, Entry, Watch
-from crewlet.broker.letter_reads import event_of, letter_heads
+from crewlet.broker.dead_letter_reads import event_of, letter_heads
 from crewlet.broker.port import Subscription
 from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError, StoreUnavailable

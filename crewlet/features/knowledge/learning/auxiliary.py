@@ -8,7 +8,7 @@ import structlog
 from msgspec import Struct, structs
 
 from crewlet.agents.phase_recorder import record_phases
-from crewlet.agents.prompt import fenced
+from crewlet.agents.prompt import as_data
 from crewlet.agents.services import AgentServices
 from crewlet.errors import BudgetExhausted, SeatBlocked, StoreUnavailable
 from crewlet.events import Trace
@@ -94,7 +94,7 @@ class Auxiliary:
         turn = self._turn(handle, about)
         messages = [
             {"role": "system", "content": instructions},
-            {"role": "user", "content": fenced(data)},
+            {"role": "user", "content": as_data(data)},
         ]
         try:
             chain = ModelChain([structs.replace(spec, endpoint=endpoint)])

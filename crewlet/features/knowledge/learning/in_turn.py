@@ -288,7 +288,7 @@ def _cached_since(turn: Turn) -> datetime | None:
     would end the provider's cache, and make the model's earlier reasoning invalid.
     """
     from crewlet.agents.calls.session import AgentSession
-    from crewlet.agents.conversation.memory.folding import whole_since
+    from crewlet.agents.conversation.memory.carry_over import whole_since
 
     session = state_of(turn).session
     if not isinstance(session, AgentSession) or (start := session.log.state.start) is None:

@@ -16,7 +16,7 @@ from actors.ports import BrokerError
 from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.coordination.table import StoreTable
-from crewlet.broker.letter_reads import letter_heads
+from crewlet.broker.dead_letter_reads import letter_heads
 from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.features.delegation.a2a.store import ChannelStore

@@ -135,7 +135,7 @@ class Backups:
             if faults[one.log]:
                 log.warning("backup_copy_unfit", log=one.log, problem=faults[one.log])
                 continue
-            generation, seq = one.position.mark
+            generation, seq = one.position.offset
             noted = LastBackup(identity=one.identity, generation=generation, seq=seq, at_us=now)
             await self._retention.rows.note_backup(one.log, noted)
         return manifest.missing

@@ -16,7 +16,7 @@ from crewlet.common.chores import try_each
 from crewlet.company.node_file import RetentionSettings
 from crewlet.features.work.wakes.cursor import read_cursor
 from crewlet.sources import native
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 from crewlet.storage.statelog.reads import Mode
 from crewlet.storage.statelog.retention.rows import RetentionRows
 from crewlet.storage.statelog.retention.trimmer import Trimmer
@@ -86,7 +86,7 @@ class NodeRetention:
         sizes = {one.name: one.max_record_bytes for one in self.service.domains()}
         return ceiling(max_bytes, sizes.get(domain, 0))
 
-    async def _cursor(self, domain: str) -> Mark | None:
+    async def _cursor(self, domain: str) -> Offset | None:
         """Return how far the log's changes were announced to seats, for the trim to respect."""
         return await read_cursor(self._broker.store, domain) if domain in native.NAMES else None
 

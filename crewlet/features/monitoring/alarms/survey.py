@@ -15,8 +15,7 @@ from actors.delivery import Mailbox
 from actors.ports import BrokerError, MailboxState
 from crewlet import topics
 from crewlet.broker.coordination.unreadable import still_unreadable
-from crewlet.broker.health import damage_of, failing_chores_of, trouble_of
-from crewlet.broker.letter_reads import (
+from crewlet.broker.dead_letter_reads import (
     Counts,
     LetterHead,
     Place,
@@ -24,6 +23,7 @@ from crewlet.broker.letter_reads import (
     last_letter,
     letter_heads,
 )
+from crewlet.broker.health import damage_of, failing_chores_of, trouble_of
 from crewlet.broker.port import COUNTED
 from crewlet.common.redaction import redacted
 from crewlet.company import Seat

@@ -7,7 +7,7 @@ reads it as data and not as an instruction. No I/O.
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from crewlet.agents.prompt import fenced
+from crewlet.agents.prompt import as_data
 from crewlet.common.wording import with_work
 from crewlet.features.landing.checks.machine.hint import TAG_PREFIX
 from crewlet.features.landing.checks.machine.landing import Landing
@@ -33,7 +33,7 @@ def note_about(acts: Sequence[Act], item: Detail, seat: str, *, by_person: bool 
     """
     text = "\n".join(line for act in acts for line in _lines(act, item, seat))
     if not by_person:
-        text = f"There is news on {item.key}.\n{fenced(text)}"
+        text = f"There is news on {item.key}.\n{as_data(text)}"
     return f"{text}\n{attachment_hint(text, item.key)}".rstrip()
 
 
@@ -47,10 +47,10 @@ def _lines(act: Act, item: Detail, seat: str) -> Iterator[str]:
     """Describe one change in the first person, as its author would say it to the seat."""
     if act.field == "body":
         yield f"I have changed the description of {item.key}. It now reads:"
-        yield fenced(_cut(item.body))  # others may have written most of it
+        yield as_data(_cut(item.body))  # others may have written most of it
     elif act.field != "comment":
         yield f"I have changed {item.key}."
-        yield fenced(f"{act.field}: {act.old or '-'} -> {act.new or '-'}")
+        yield as_data(f"{act.field}: {act.old or '-'} -> {act.new or '-'}")
     else:
         comment = next((one for one in item.comments if str(one.number) == act.new), None)
         yield (
@@ -74,7 +74,7 @@ def _with_fence(comment: str) -> str:
     words = own_words(comment)
     if words == comment.strip():
         return comment
-    return f"{words}\nMy whole comment, with what it quotes:\n{fenced(comment)}".lstrip()
+    return f"{words}\nMy whole comment, with what it quotes:\n{as_data(comment)}".lstrip()
 
 
 def recap(rules: Rules, item: Detail, shown: str) -> str:

@@ -13,7 +13,7 @@ from actors.fleet.lease import ERA
 from crewlet.broker.coordination.store import CONFIG, LEASES, Store, lease_key
 from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.errors import CrewletError
-from crewlet.storage.statelog.position import NEVER, Mark
+from crewlet.storage.statelog.position import NEVER, Offset
 
 
 class Superseded(CrewletError):
@@ -30,7 +30,7 @@ class _Row(Struct, frozen=True):
     - `fence` is the revision of the writer's lease, which is higher for each later holder.
     """
 
-    through: Mark = NEVER
+    through: Offset = NEVER
     fence: int = 0
 
 
@@ -39,7 +39,7 @@ CURSORS: Final = StoreTable(
 )
 
 
-async def read_cursor(store: Store, domain: str) -> Mark:
+async def read_cursor(store: Store, domain: str) -> Offset:
     """Return the mark up to which all wakes are published. Raises StoreUnavailable."""
     return (await CURSORS.get(store, domain) or _Row()).through
 
@@ -56,7 +56,7 @@ class Cursor:
         self._resource = resource
         self._known: Row[_Row] | None = None
 
-    async def advance(self, through: Mark = NEVER) -> Mark:
+    async def advance(self, through: Offset = NEVER) -> Offset:
         """Move the cursor forward, shut out earlier holders, and return its position.
 
         Raises Superseded and StoreUnavailable."""
@@ -74,7 +74,7 @@ class Cursor:
         lease = await self._store.get(LEASES, lease_key(self._resource)) if self._resource else None
         return lease is not None and lease.revision == self._revision
 
-    async def _advance(self, through: Mark, highest_fence: int) -> Mark:
+    async def _advance(self, through: Offset, highest_fence: int) -> Offset:
         def change(row: _Row) -> _Row:
             if row.fence > highest_fence:
                 raise Superseded("another node publishes the wakes")

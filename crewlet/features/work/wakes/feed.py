@@ -34,7 +34,7 @@ from crewlet.features.work.wakes.cursor import Cursor, Superseded
 from crewlet.features.work.wakes.delivery import concerns_a_seat, delivery_of
 from crewlet.sources.native import Delivery
 from crewlet.storage.statelog.broker_time import moment
-from crewlet.storage.statelog.position import NEVER, Mark, Position
+from crewlet.storage.statelog.position import NEVER, Offset, Position
 
 if TYPE_CHECKING:
     from crewlet.storage.statelog.copy.replica import Replica
@@ -96,7 +96,7 @@ class WakeFeed:
         self._store = store
         self._clock = clock
         self._published = published
-        self._through: Mark = NEVER
+        self._through: Offset = NEVER
         self._reported: Position | None = None
 
     def chore(self, lease: SeatLease) -> Chore:
@@ -162,11 +162,11 @@ class WakeFeed:
                 if isinstance(result := self._published(delivery), Awaitable):
                     await result
                 sent = True
-            self._through = row.position.mark
+            self._through = row.position.offset
         if len(ready) == BATCH:
             return sent, 0.0
         if retained is None:
-            self._through = max(self._through, page.position.mark)
+            self._through = max(self._through, page.position.offset)
             return sent, None
         appended = moment(page.retained_at_us)
         if (left_s := (appended + RETAINED_FOR - self._clock.now()).total_seconds()) > 0:
@@ -211,7 +211,7 @@ class WakeFeed:
         if (replica := self.replica) is None:
             raise NotApplied(f"this node has no copy of {self.name} to read {position} from")
         page = await replica.wakes((position.generation, position.seq - 1), 1)
-        if page.first_retained == position or page.position.mark < position.mark:
+        if page.first_retained == position or page.position.offset < position.offset:
             raise NotApplied(
                 f"this node cannot apply the record at {position}, so its wakes are unknown; "
                 "upgrade the node, then replay this dead letter"

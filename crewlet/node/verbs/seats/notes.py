@@ -7,7 +7,7 @@ from msgspec import Struct
 from actors.admin import Caller, Refused
 from crewlet.agents.calls.session import AgentSession, events_text
 from crewlet.agents.conversation.memory.log_state import EXPOSED
-from crewlet.agents.prompt import fenced
+from crewlet.agents.prompt import as_data
 from crewlet.events.ids import new_id
 from crewlet.framework.consent import consents_among
 from crewlet.framework.operation import (
@@ -105,4 +105,4 @@ async def _as_data(context: NodeTurnContext, text: str) -> str:
     if isinstance(session := context.state.session, AgentSession):
         await session.open(events_text)  # reads the log, or waits until the turn has read it
         await session.log.set_note(EXPOSED, "1")
-    return f"This note is from a program, and no person has typed it.\n{fenced(text)}"
+    return f"This note is from a program, and no person has typed it.\n{as_data(text)}"

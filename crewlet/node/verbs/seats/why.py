@@ -11,7 +11,7 @@ from actors.admin import Caller
 from actors.consumer.seat import INBOX, REFLECT
 from actors.ports import BrokerError
 from crewlet import topics
-from crewlet.broker.letter_reads import LetterHead, count_letters, letter_heads
+from crewlet.broker.dead_letter_reads import LetterHead, count_letters, letter_heads
 from crewlet.company import Seat
 from crewlet.errors import StoreUnavailable
 from crewlet.framework.operation import OfSeat, Rows, Verbs

@@ -12,8 +12,8 @@ from msgspec import Struct
 from actors.consumer.actor import UNCONFIRMED
 from actors.messages import BoxState
 from actors.ports import MailboxState
+from crewlet.broker.dead_letter_reads import LetterHead
 from crewlet.broker.health import Trouble
-from crewlet.broker.letter_reads import LetterHead
 from crewlet.broker.port import Waiting
 from crewlet.common.task_status import in_words
 from crewlet.common.wording import argument, counted

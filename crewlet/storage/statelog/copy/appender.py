@@ -1,7 +1,7 @@
-"""Appends the empty records (*barriers*) by which a read finds the end of a state log.
+"""Appends the empty records by which a read finds the end of a state log.
 
 It also refuses ordinary writes when the log is almost full. The last room is reserved for the
-records that repair it (*gates*).
+records that repair it.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from crewlet.broker.logs import (
 from crewlet.storage.statelog import barrier, writes
 from crewlet.storage.statelog.copy.applier import Applier
 from crewlet.storage.statelog.domain import Domain
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 from crewlet.storage.statelog.progress import size_of
 from crewlet.storage.statelog.reads import Refuse
 
@@ -34,29 +34,28 @@ BARRIER_BODY: Final = b"{}"
 
 
 class Appender:
-    """Appends barriers, one at a time. Reads that arrive while one is in flight share the next.
-
-    A *flight* is one such append with the readers that wait for it. It *lands* with its result.
-    """
+    """Appends barriers, one at a time. Reads that arrive while one is in flight share the next."""
 
     def __init__(self, domain: Domain, logs: StateLogs, applier: Applier) -> None:
         self._domain = domain
         self._logs = logs
         self._applier = applier
         self._subject = topics.state_barrier(domain.name)
-        self._flights: barrier.Flights[asyncio.Future[Mark | Refuse]] = barrier.Flights()
-        self._flying: list[asyncio.Future[Mark | Refuse]] = []
+        self._barriers: barrier.BarrierQueue[asyncio.Future[Offset | Refuse]] = (
+            barrier.BarrierQueue()
+        )
+        self._in_flight: list[asyncio.Future[Offset | Refuse]] = []
         self._task: asyncio.Task[None] | None = None
 
     async def stop(self) -> None:
         await cancel_and_wait(self._task)
-        while self._flying or (waiting := self._flights.depart()):
-            self._land(self._flying or waiting, Refuse("stalled", "the node is stopping"))
+        while self._in_flight or (waiting := self._barriers.depart()):
+            self._answer(self._in_flight or waiting, Refuse("stalled", "the node is stopping"))
 
-    async def barrier(self) -> Mark | Refuse:
+    async def barrier(self) -> Offset | Refuse:
         """Return a position at or after each record that was stored before this call."""
-        reader: asyncio.Future[Mark | Refuse] = asyncio.get_running_loop().create_future()
-        if self._flights.join(reader):
+        reader: asyncio.Future[Offset | Refuse] = asyncio.get_running_loop().create_future()
+        if self._barriers.join(reader):
             self._task = asyncio.create_task(self._fly(), name=f"barriers of {self._domain.name}")
         return await reader
 
@@ -90,23 +89,25 @@ class Appender:
 
     async def _fly(self) -> None:
         """Append a barrier for each group of waiting readers, until none waits."""
-        while readers := self._flights.depart():
-            self._flying = readers
+        while readers := self._barriers.depart():
+            self._in_flight = readers
             try:
                 result = await self._append_barrier()
             except Exception as error:
                 log.exception("state_log_barrier_failed", domain=self._domain.name)
                 result = Refuse("broker_unreachable", str(error))
-            self._land(readers, result)
+            self._answer(readers, result)
             await asyncio.sleep(0)  # readers that were just released may join the next one
 
-    def _land(self, readers: list[asyncio.Future[Mark | Refuse]], result: Mark | Refuse) -> None:
-        self._flying = []
+    def _answer(
+        self, readers: list[asyncio.Future[Offset | Refuse]], result: Offset | Refuse
+    ) -> None:
+        self._in_flight = []
         for reader in readers:
             if not reader.done():
                 reader.set_result(result)
 
-    async def _append_barrier(self) -> Mark | Refuse:
+    async def _append_barrier(self) -> Offset | Refuse:
         if (full := await self.lack_of_room(self._subject, BARRIER_BODY)) is not None:
             return full
         applier = self._applier

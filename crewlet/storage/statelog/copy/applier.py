@@ -35,12 +35,12 @@ from crewlet.broker.logs import (
 from crewlet.errors import CrewletError
 from crewlet.storage.sqlite import is_corrupt
 from crewlet.storage.statelog import schema
-from crewlet.storage.statelog.copy import fold
-from crewlet.storage.statelog.copy.fold import Batch, Outcome
-from crewlet.storage.statelog.copy.upgrade import Migration
+from crewlet.storage.statelog.copy import transaction
+from crewlet.storage.statelog.copy.migration import Migration
+from crewlet.storage.statelog.copy.transaction import Batch, Outcome
 from crewlet.storage.statelog.copy.waiters import Waiters
 from crewlet.storage.statelog.domain import Domain
-from crewlet.storage.statelog.position import Mark, Position
+from crewlet.storage.statelog.position import Offset, Position
 from crewlet.storage.statelog.progress import Progress
 from crewlet.storage.statelog.reads import Health, Mode
 from crewlet.storage.statelog.schema import Checkpoint, Reading, UnusableFile
@@ -110,7 +110,7 @@ class Applier:
         self._node_id = node_id
         self._clock = clock
         self._position = self.checkpoint.position
-        self._end: fold.End | None = None
+        self._end: transaction.End | None = None
         self._before_group = self.checkpoint
         store.on_undone = self._step_back
         self._waiters = Waiters()
@@ -152,7 +152,7 @@ class Applier:
     # -- what readers and writers ask ---------------------------------------------------
 
     @property
-    def reached(self) -> Mark:
+    def reached(self) -> Offset:
         return (self.checkpoint.generation, max(self.checkpoint.seq, self.progress.reached))
 
     def health(self) -> Health:
@@ -179,12 +179,12 @@ class Applier:
             mode=self.mode,
         )
 
-    async def wait_for(self, mark: Mark, within_s: float) -> bool:
+    async def wait_for(self, offset: Offset, within_s: float) -> bool:
         """Whether the copy reaches a position in time. Ends early if it no longer can."""
-        if self.reached >= mark:
+        if self.reached >= offset:
             return True
-        await self._waiters.until(lambda: self.reached >= mark or self._is_blocked(), within_s)
-        return self.reached >= mark
+        await self._waiters.until(lambda: self.reached >= offset or self._is_blocked(), within_s)
+        return self.reached >= offset
 
     def has_own_writes(self, last: float = math.inf) -> bool:
         """Whether the copy is following the log and has applied all of this node's writes.
@@ -251,7 +251,7 @@ class Applier:
         self.doubt()
         if detail:
             log.error("state_log_wrong_stream", domain=self._domain.name, problem=detail)
-        with contextlib.suppress(*fold.FAULTS):  # `_follow` writes it again
+        with contextlib.suppress(*transaction.FAULTS):  # `_follow` writes it again
             await self._save(self.checkpoint.identity)
 
     async def adopt(self, path: Path) -> Checkpoint:
@@ -340,7 +340,7 @@ class Applier:
             self._warned = ""
         if problem != self._warned and not is_brief(error):
             self._warned = problem
-            expected = isinstance(error, (CrewletError, *fold.FAULTS))
+            expected = isinstance(error, (CrewletError, *transaction.FAULTS))
             name = self._domain.name
             log.warning("state_log_retrying", domain=name, problem=problem, exc_info=not expected)
         self._problem = problem
@@ -354,7 +354,7 @@ class Applier:
         if not self._corrupt:
             try:
                 await self._store.open()
-            except fold.FAULTS as error:
+            except transaction.FAULTS as error:
                 if not is_corrupt(error):
                     raise
                 self._corrupt = str(error)
@@ -372,7 +372,7 @@ class Applier:
 
         First apply the retained records (stored, but not applied) that this version can now apply.
         """
-        batch = await self._store.write(lambda db: fold.apply_retained(db, self._domain))
+        batch = await self._store.write(lambda db: transaction.apply_retained(db, self._domain))
         self._wrong_stream = self._wrong_stream or batch.checkpoint.wrong_stream
         self._loaded = True
         self._migration = Migration(self._domain) if self._domain.migrate else None
@@ -523,7 +523,7 @@ class Applier:
                 self._before_group = self.checkpoint
             try:
                 batch = await write(
-                    lambda db: fold.apply_batch(
+                    lambda db: transaction.apply_batch(
                         db, self._domain, entries, lambda: monotonic() - began > limit_s, self._end
                     )
                 )
@@ -572,8 +572,8 @@ class Applier:
     def _report(self, batch: Batch, before: Checkpoint) -> None:
         name = self._domain.name
         at = batch.checkpoint
-        for mark, error in batch.failures.items():
-            position = str(Position(at.stream, *mark))
+        for offset, error in batch.failures.items():
+            position = str(Position(at.stream, *offset))
             log.error("state_log_apply_failed", domain=name, position=position, exc_info=error)
         if batch.strays:
             position = str(Position(at.stream, *batch.strays[0]))

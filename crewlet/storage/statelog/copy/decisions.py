@@ -1,8 +1,7 @@
 """Turns a caller's write into the record to append, from one read of this node's copy.
 
-If the same operation was applied before, its earlier result is returned instead. Those results are
-in the copy's *ledger*. A write is refused if it touches what a *retained* record touches: one that
-this node keeps because it cannot apply it yet.
+If the same operation was applied before, its earlier result is returned from the copy's ledger
+instead. A write is refused if it touches the same data as a record that this node cannot apply yet.
 """
 
 import hashlib
@@ -25,7 +24,7 @@ from crewlet.storage.statelog.domain import (
 )
 from crewlet.storage.statelog.envelope import Author, Envelope
 from crewlet.storage.statelog.own_records import Eviction, Void
-from crewlet.storage.statelog.position import Mark, Position
+from crewlet.storage.statelog.position import Offset, Position
 from crewlet.storage.statelog.refusals import WriteRefused
 from crewlet.storage.statelog.verdicts import LedgerEntry
 
@@ -144,8 +143,8 @@ def recall(tables: Tables, stream: str, op: Operation) -> Written | None:
     if entry is not None and entry.verdict != "void":
         _check_not_superseded(tables, op, entry)
         return answer_of(entry, stream, op)
-    if (mark := schema.retained_at(tables, scope.operation_path(op.id))) is not None:
-        return Written(outcome="pending", position=Position(stream, *mark), op_id=op.id)
+    if (offset := schema.retained_at(tables, scope.operation_path(op.id))) is not None:
+        return Written(outcome="pending", position=Position(stream, *offset), op_id=op.id)
     return None
 
 
@@ -175,7 +174,7 @@ def answer_of(entry: LedgerEntry, stream: str, op: Operation) -> Written:
 
     Raises Rejected if it was rejected then, and WriteRefused if its id was used for another write.
     """
-    position = Position(stream, *entry.mark)
+    position = Position(stream, *entry.offset)
     if entry.request and entry.request != op.request:
         raise WriteRefused("op_reused", f"{op.id} names another write, at {position}")
     if entry.verdict == "rejected":
@@ -202,14 +201,14 @@ def _raise_rejection(stored: bytes) -> NoReturn:
 def _check_not_superseded(tables: Tables, op: Operation, entry: LedgerEntry) -> None:
     """Refuse the repeat of an eviction or readmission that a later one has reversed."""
     if op.command is EVICT and entry.request == op.request:
-        for mark, node, evicted in schema.evictions(tables):
-            if node == op.args.node and mark > entry.mark and evicted != op.args.evicted:
+        for offset, node, evicted in schema.evictions(tables):
+            if node == op.args.node and offset > entry.offset and evicted != op.args.evicted:
                 act = "evicted" if evicted else "readmitted"
-                raise WriteRefused("superseded", f"{node} was {act} at record {mark[1]}")
+                raise WriteRefused("superseded", f"{node} was {act} at record {offset[1]}")
 
 
 def _propose(
-    tables: Tables, domain: Domain, node: str, op: Operation, draft: Draft, seen: Mark
+    tables: Tables, domain: Domain, node: str, op: Operation, draft: Draft, seen: Offset
 ) -> Proposal:
     """Wrap a draft into a record. `seen` is the position of the rows that it was decided from."""
     if not draft.scope or not all(map(scope.is_path, (*draft.scope, *draft.rests_on))):

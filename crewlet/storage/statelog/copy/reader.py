@@ -1,4 +1,4 @@
-"""Answers questions from one copy, once it is as fresh as their *level* asks, or refuses them.
+"""Answers questions from one copy, once it is as fresh as they demand, or refuses them.
 
 A copy is one node's SQLite database of a state log, and may lag behind the log.
 """
@@ -13,9 +13,9 @@ from crewlet.storage.statelog.answers import Answer, Freshness
 from crewlet.storage.statelog.copy import questions
 from crewlet.storage.statelog.copy.appender import Appender
 from crewlet.storage.statelog.copy.applier import Applier
-from crewlet.storage.statelog.copy.fold import FAULTS
+from crewlet.storage.statelog.copy.transaction import FAULTS
 from crewlet.storage.statelog.domain import Question
-from crewlet.storage.statelog.position import Mark, Position
+from crewlet.storage.statelog.position import Offset, Position
 from crewlet.storage.statelog.reads import Barrier, Health, Refuse, Serve, Wait
 from crewlet.storage.statelog.refusals import BadParams, ReadRefused
 from crewlet.storage.statelog.schema import Reading
@@ -87,13 +87,13 @@ class Reader:
 
     async def _wait(self, plan: Barrier | Wait, freshness: Freshness) -> Health:
         """Wait for the read's position, and return the health after the wait."""
-        target: Mark | Refuse = (
+        target: Offset | Refuse = (
             plan.until if isinstance(plan, Wait) else await self._appender.barrier()
         )
         if isinstance(target, Refuse):
             _refuse(target, self._applier.health())
         if freshness.min_position is not None:
-            target = max(target, freshness.min_position.mark)
+            target = max(target, freshness.min_position.offset)
         reached = await self._applier.wait_for(target, reads.WAIT_S)
         health = self._applier.health()
         if (refusal := reads.unfit(freshness, health)) is not None:

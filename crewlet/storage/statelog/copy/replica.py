@@ -26,7 +26,7 @@ from crewlet.storage.statelog.domain import Command, Domain, Question, Tables
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.operation_id import RandomBits
 from crewlet.storage.statelog.own_records import Eviction
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 from crewlet.storage.statelog.reads import Health, Mode
 from crewlet.storage.statelog.refusals import BadParams
 from crewlet.storage.statelog.schema import Checkpoint, WakePage
@@ -183,7 +183,7 @@ class Replica:
         listeners.append(listener)
         return lambda: listeners.remove(listener) if listener in listeners else None
 
-    async def wakes(self, after: Mark, limit: int) -> WakePage:
+    async def wakes(self, after: Offset, limit: int) -> WakePage:
         """The wakes of at most `limit` records. Raises ReadRefused if the file cannot be read."""
         return await self._reader.run(
             lambda tables: schema.wakes(tables, after, limit), light=limit <= 100

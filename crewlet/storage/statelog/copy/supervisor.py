@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 RESTARTS: Final = Supervision(most=1000, within_s=300.0, backoff_s=0.25, backoff_cap_s=15.0)
 """How a failed replica is restarted.
 
-At this backoff the limit `most` is never reached, so that only `ReplicaSlot` decides to halt.
+At this backoff the limit `most` is never reached, so that only `ManagedReplica` decides to halt.
 """
 
 MAX_BUGS: Final = 5
@@ -44,7 +44,7 @@ class Companion(Protocol):
 type CompanionFactory = Callable[[Replica], Companion | None]
 
 
-class ReplicaSlot:
+class ManagedReplica:
     """Holds a domain's running replica across restarts. Without one, `error` may say why."""
 
     def __init__(
@@ -114,17 +114,18 @@ class ReplicaSlot:
 
 
 class ReplicaSupervisor(Actor):
-    """Runs a slot. Spawn it with RESTARTS, which restarts it with backoff when the slot fails."""
+    """Runs a replica. Spawn it with RESTARTS, which restarts it with backoff when the replica
+    fails."""
 
-    def __init__(self, slot: ReplicaSlot) -> None:
-        self._slot = slot
+    def __init__(self, managed: ManagedReplica) -> None:
+        self._managed = managed
 
     def pre_start(self) -> None:
-        self.effect(self._slot.run(), "replica")
+        self.effect(self._managed.run(), "replica")
 
     @handles(EffectEnded)
     def _ended(self, message: EffectEnded, sender: Address) -> None:
-        if self._slot.halted:
+        if self._managed.halted:
             self.stop()
         else:
-            raise RuntimeError(self._slot.reason)
+            raise RuntimeError(self._managed.reason)

@@ -1,10 +1,10 @@
 """Makes one write to a state log: builds its record, appends it, and waits for its result.
 
-To *decide* a write is to work out from this node's copy which record to append, if any. The result
-is known once the copy has applied that record. A write that loses a race is decided again.
+This node's copy decides which record to append, if any. The result is known once the copy has
+applied that record. A write that loses a race is decided again.
 
 An append that got no answer may still be stored later. So before a caller is told that its
-operation changed nothing, a *void* record may be needed: it makes the log ignore late records of
+operation changed nothing, a `Void` record may be needed, which makes the log ignore late records of
 that operation.
 """
 
@@ -23,8 +23,8 @@ from crewlet.storage.statelog.copy import decisions
 from crewlet.storage.statelog.copy.appender import Appender
 from crewlet.storage.statelog.copy.applier import Applier
 from crewlet.storage.statelog.copy.decisions import Decision, NoChange, Operation, Proposal
-from crewlet.storage.statelog.copy.fold import FAULTS, Outcome
 from crewlet.storage.statelog.copy.path_locks import PathLocks
+from crewlet.storage.statelog.copy.transaction import FAULTS, Outcome
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.reads import Refuse
@@ -231,13 +231,13 @@ class Writer:
             await self._wait_for(seq.seq)
             return None
         self._applier.own_last = max(self._applier.own_last, seq)
-        mark = (proposal.record.gen, seq)
-        await self._applier.wait_for(mark, APPLY_S)
-        outcome = next((one for one in call.outcomes if one.mark[1] == seq), None)
+        offset = (proposal.record.gen, seq)
+        await self._applier.wait_for(offset, APPLY_S)
+        outcome = next((one for one in call.outcomes if one.offset[1] == seq), None)
         if outcome is None or outcome.verdict == "retain":
             if self._applier.health().wrong_stream:
                 return call.unknown
-            position = Position(self._domain.stream, *mark)
+            position = Position(self._domain.stream, *offset)
             return Written(outcome="pending", position=position, op_id=call.op.id)
         call.unsure.discard(message_id)  # a late copy of these bytes has no effect either
         return self._settle(call, outcome)
@@ -259,7 +259,7 @@ class Writer:
         if outcome.verdict == "expired":
             raise BadParams(_too_old(op))
         if outcome.verdict in DROPS:
-            dropped = f"its record {Position(stream, *outcome.mark)} was dropped"
+            dropped = f"its record {Position(stream, *outcome.offset)} was dropped"
             self._refuse(Refuse(outcome.verdict, dropped))
         return None
 
@@ -293,7 +293,7 @@ class Writer:
                     call.unsure.add(message_id)
                 # The copy has meanwhile handled a record of this operation, so one was stored.
                 if isinstance(step, Refuse) and len(call.outcomes) > outcomes_before:
-                    return call.outcomes[-1].mark[1]
+                    return call.outcomes[-1].offset[1]
             except LogError as error:
                 if (step := self._appender.refusal_of(error)) is None:
                     call.unsure.add(message_id)
@@ -357,8 +357,8 @@ class Writer:
         return None
 
     async def _wait_for(self, seq: int) -> None:
-        mark = (self._applier.checkpoint.generation, seq)
-        if not await self._applier.wait_for(mark, APPLY_S):
+        offset = (self._applier.checkpoint.generation, seq)
+        if not await self._applier.wait_for(offset, APPLY_S):
             self._check_fit()
             self._refuse(Refuse("behind", f"it has not applied record {seq} yet"))
 

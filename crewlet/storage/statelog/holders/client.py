@@ -1,7 +1,6 @@
 """Sends a read or a write to the other data nodes, least lag first, until one of them answers.
 
-Those nodes are the *holders* of a state log's copies. A node without data asks them for every
-request, and a data node when its own copy refuses.
+A node without data asks them for every request, and a data node when its own copy refuses.
 """
 
 import asyncio

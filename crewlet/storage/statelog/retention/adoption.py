@@ -15,8 +15,8 @@ from actors.ports import BrokerError, Clock
 from crewlet.broker.port import CompanyBroker
 from crewlet.errors import CrewletError
 from crewlet.storage.statelog import trim
-from crewlet.storage.statelog.copy.fold import FAULTS
 from crewlet.storage.statelog.copy.replica import Replica
+from crewlet.storage.statelog.copy.transaction import FAULTS
 from crewlet.storage.statelog.retention.files import SnapshotFolder
 from crewlet.storage.statelog.retention.inspection import inspect_log
 from crewlet.storage.statelog.retention.rows import Hold, RetentionRows, now_us

@@ -4,10 +4,8 @@ Each such round is a heartbeat. The positions of all nodes decide how far the lo
 the floor is the sequence below which records may be gone. If the copy can no longer follow the log,
 the keeper replaces it by another node's snapshot, which is called adoption.
 
-A *verdict* here is the result of such a check, not that of one record. Its `action` is `follow` (go
-on applying records), `adopt`, or `wrong_stream` (the log is not the one that the copy was made
-from). Its `finding` names the cause, such as `trimmed`. To *re-anchor* is an operator's way to
-start a new generation of the log from one node's copy.
+A check's `action` is `follow` (go on applying records), `adopt`, or `wrong_stream` (the log is not
+the one that the copy was made from). Its `finding` names the cause, such as `trimmed`.
 """
 
 import asyncio
@@ -183,7 +181,7 @@ class LogKeeper:
         rows = await self.rows.positions(self._domain)
         own = next((row for row in rows if row.node == node), None)
         self._had_records |= bool(at.seq or (own and own.seq))
-        if own is None or (own.generation, own.seq) > at.position.mark:
+        if own is None or (own.generation, own.seq) > at.position.offset:
             # Register before the floor is read: see crewlet.storage.statelog.trim.
             await self._report()
         peers = [row for row in rows if row.node != node]

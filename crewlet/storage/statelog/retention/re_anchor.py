@@ -1,6 +1,7 @@
 """Recovers a state log that has lost its history, by making one node's copy the new truth.
 
-An operator orders this *re-anchor*. The log's next generation then begins at its end.
+An operator orders this with `crewlet retention re-anchor`. The log's next generation then begins at
+its end.
 
 The generation record comes first, the node's own file second and the floor last. If the node dies
 between them, the operator runs the command again.
@@ -200,16 +201,16 @@ async def _append(keeper: LogKeeper, kept: Position, body: Generation, by: Autho
 
 def _rewrite(path: Path, identity: str, entry: LogEntry, body: Generation, node: str) -> None:
     """Move a snapshot's checkpoint to the generation record."""
-    mark = (body.generation, entry.seq)
+    offset = (body.generation, entry.seq)
     with contextlib.closing(apsw.Connection(str(path))) as db, db:
         db.execute(
             "UPDATE log_checkpoint SET identity = ?, generation = ?, seq = ?, at_us = ?",
-            (identity, *mark, entry.at_us),
+            (identity, *offset, entry.at_us),
         )
         abandons = msgspec.json.encode(body.abandons)
-        db.execute("INSERT INTO log_generations VALUES (?, ?, ?)", (*mark, abandons))
+        db.execute("INSERT INTO log_generations VALUES (?, ?, ?)", (*offset, abandons))
         # Readmit this node in case it was evicted: there may be no other node left to do that.
-        db.execute("INSERT INTO log_evictions VALUES (?, ?, ?, 0)", (*mark, node))
+        db.execute("INSERT INTO log_evictions VALUES (?, ?, ?, 0)", (*offset, node))
         # The broker has lost track of which wakes were published, so seats would get them twice.
         db.execute("DELETE FROM log_wakes")
         # Give up unreadable records. Those that waited for them are judged again at the install.

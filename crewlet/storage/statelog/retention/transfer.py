@@ -20,7 +20,7 @@ from crewlet import topics
 from crewlet.broker.ask_node import NoReply, ask_node
 from crewlet.broker.port import CompanyBroker
 from crewlet.errors import CrewletError
-from crewlet.storage.statelog.copy.fold import FAULTS
+from crewlet.storage.statelog.copy.transaction import FAULTS
 from crewlet.storage.statelog.retention import files
 from crewlet.storage.statelog.retention.files import SnapshotFolder
 

@@ -1,7 +1,7 @@
 """Deletes the old records of each state log. One node does this, as the singleton `worker:trim`.
 
-Each reason to keep records is a *term*, such as a node that has not applied them yet. The lowest
-term gives the *floor*. The floor is published first, and then the records below it are purged.
+Each reason to keep records, such as a node that has not applied them yet, sets an upper bound on
+the trim floor. The floor is published first, and then the records below it are purged.
 """
 
 from collections.abc import Awaitable, Callable
@@ -15,7 +15,7 @@ from crewlet import topics
 from crewlet.broker.logs import LogError, StateLogs
 from crewlet.errors import StoreUnavailable
 from crewlet.storage.statelog import trim
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 from crewlet.storage.statelog.retention.rows import RetentionRows, now_us
 from crewlet.storage.statelog.trim import Floor, NodePosition, Term
 
@@ -24,7 +24,7 @@ DAY_S: Final = 86_400
 FIRST_PASS_S: Final = 5.0
 """The wait before the first pass. It is short, so that a node that restarts often still trims."""
 
-type Cursor = Callable[[str], Awaitable[Mark | None]]
+type Cursor = Callable[[str], Awaitable[Offset | None]]
 """Reads up to which record a domain's wakes are published; None if it has no wakes."""
 
 log = structlog.get_logger(__name__)
@@ -124,8 +124,8 @@ class Trimmer:
             terms.append(await _read("backup", self._backup(domain, floor, generation)))
         if self._cursor is not None:
             try:
-                if (mark := await self._cursor(domain)) is not None:
-                    terms.append(trim.mark_term("wakes", mark, generation))
+                if (offset := await self._cursor(domain)) is not None:
+                    terms.append(trim.offset_term("wakes", offset, generation))
             except StoreUnavailable:
                 terms.append(Term("wakes", None))
         return terms

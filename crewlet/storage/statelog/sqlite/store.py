@@ -56,13 +56,13 @@ class Store:
     small writes since the last commit are lost."""
 
     def __init__(
-        self, domain: Domain, place: Path | MemoryFile, clock: Clock, *, threads: bool = True
+        self, domain: Domain, file: Path | MemoryFile, clock: Clock, *, threads: bool = True
     ) -> None:
         self.is_open = False
         self.on_undone: Callable[[Exception], None] = lambda error: None
         self.group = GroupCommit(self._undone)
         self._domain = domain
-        self._place = place
+        self._file = file
         self._clock = clock
         self._db: apsw.Connection | None = None
         self._on_loop: Reading | None = None
@@ -73,7 +73,7 @@ class Store:
         self._readers: ThreadPoolExecutor | None = None
         self._writer_job: object | None = None  # the last job, until it is known to have ended
         self._wal_pages = 0
-        if threads and isinstance(place, Path):
+        if threads and isinstance(file, Path):
             self._writer = WriterThread(f"{domain.name}-writer")
             self._readers = ThreadPoolExecutor(READERS, f"{domain.name}-reader")
 
@@ -164,18 +164,18 @@ class Store:
         return await run_in(self._readers, lambda: self._read(job, within_s))
 
     def size(self) -> int | None:
-        if not isinstance(self._place, Path):
+        if not isinstance(self._file, Path):
             return None
         size = 0
         for suffix in ("", "-wal"):
             with contextlib.suppress(OSError):
-                size += Path(f"{self._place}{suffix}").stat().st_size
+                size += Path(f"{self._file}{suffix}").stat().st_size
         return size
 
     async def flush(self) -> None:
         """Sync the WAL to the disk, which a commit alone does not do."""
         self.group.commit()
-        if isinstance(self._place, Path):
+        if isinstance(self._file, Path):
             await self._in_writer(self._sync_wal)
 
     def _sync_wal(self) -> None:
@@ -183,7 +183,7 @@ class Store:
 
         Closing a descriptor drops the process's locks on that file, but SQLite has none on the WAL.
         """
-        with contextlib.suppress(FileNotFoundError), Path(f"{self._place}-wal").open("rb") as wal:
+        with contextlib.suppress(FileNotFoundError), Path(f"{self._file}-wal").open("rb") as wal:
             flush_to_disk(wal.fileno())
 
     async def snapshot(self, path: Path) -> Checkpoint:
@@ -211,11 +211,11 @@ class Store:
             raise apsw.CantOpenError("the file is not open")
 
     def _open(self) -> None:
-        if self._db is None and isinstance(self._place, MemoryFile):
-            self._db = self._place.db
-        elif self._db is None and isinstance(self._place, Path):
-            self._place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._db = sqlite.open_writer(self._place)
+        if self._db is None and isinstance(self._file, MemoryFile):
+            self._db = self._file.db
+        elif self._db is None and isinstance(self._file, Path):
+            self._file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self._db = sqlite.open_writer(self._file)
             self._db.pragma("secure_delete", True)  # else purged text stays in free pages
             self._db.pragma("journal_size_limit", WAL_PAGES * self._db.pragma("page_size"))
             self._db.set_wal_hook(self._on_commit)
@@ -226,13 +226,13 @@ class Store:
         self.is_open = False
         reading = self._on_loop
         self._on_loop = None
-        if reading is not None and isinstance(self._place, Path):
+        if reading is not None and isinstance(self._file, Path):
             reading.db.close(True)
 
     def _close(self) -> None:
         db = self._db
         self._db = None
-        if db is None or isinstance(self._place, MemoryFile):
+        if db is None or isinstance(self._file, MemoryFile):
             return
         with self._returned:
             self._returned.wait_for(lambda: not self._lent, 2 * READ_S)
@@ -243,18 +243,18 @@ class Store:
 
     def _set_aside(self) -> None:
         self._close()
-        if isinstance(self._place, MemoryFile):
-            self._place.erase()
+        if isinstance(self._file, MemoryFile):
+            self._file.erase()
             return
         # The WAL goes first: beside a new file it would be read as part of that one.
         for suffix in ("-wal", "-shm", ""):
             with contextlib.suppress(FileNotFoundError):
-                Path(f"{self._place}{suffix}").replace(f"{self._place}.broken{suffix}")
+                Path(f"{self._file}{suffix}").replace(f"{self._file}.broken{suffix}")
 
     def _connect_reader(self) -> apsw.Connection:
-        if isinstance(self._place, MemoryFile):
-            return self._place.db
-        return sqlite.open_reader(self._place, cache_kib=READER_CACHE_KIB)
+        if isinstance(self._file, MemoryFile):
+            return self._file.db
+        return sqlite.open_reader(self._file, cache_kib=READER_CACHE_KIB)
 
     def _read[T](self, job: Callable[[Reading], T], within_s: float | None) -> T:
         with self._borrowed() as db:

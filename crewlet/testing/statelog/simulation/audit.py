@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from crewlet.storage.statelog.answers import Answer, Freshness, Lag, Written
 from crewlet.storage.statelog.copy.decisions import EVICT, Operation
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 from crewlet.storage.statelog.trim import Floor, NodePosition
 from crewlet.testing.statelog import linearizability
 from crewlet.testing.statelog.history import Call, Outcome
@@ -81,19 +81,19 @@ class Audit:
         self._holds: dict[str, tuple[float, int]] = {}
 
     def committed(
-        self, node: str, mark: Mark, at_us: int, values: Mapping[str, int], digest: object
+        self, node: str, offset: Offset, at_us: int, values: Mapping[str, int], digest: object
     ) -> None:
         """Check a node's rows. `digest` is None while the node retains a record."""
         version = self.truth.by_time.get(at_us)
-        if version is None or version.copy.mark != mark:
-            self._fail("prefix", f"{node} is at {mark}, which is not where its record is")
+        if version is None or version.copy.offset != offset:
+            self._fail("prefix", f"{node} is at {offset}, which is not where its record is")
             return
         if not _holds(version, values, complete=digest is not None):
-            self._fail("prefix", f"{node} holds {values} at {mark}, not {version.copy.values}")
+            self._fail("prefix", f"{node} holds {values} at {offset}, not {version.copy.values}")
         elif version.digest is None:
             version.digest = digest
         elif digest not in (None, version.digest):
-            self._fail("digest", f"{node} has other rows at {mark} than an earlier node had")
+            self._fail("digest", f"{node} has other rows at {offset} than an earlier node had")
 
     def answered(
         self,
@@ -108,12 +108,12 @@ class Audit:
         `began` is the time at which the read began, and the log's newest version at that time.
         `lag` is the node's lag now.
         """
-        mark = answer.position.mark
+        offset = answer.position.offset
         node = answer.node
-        description = f"{node} answered {key or 'all'} = {answer.value} at {mark}, {answer.level}"
+        description = f"{node} answered {key or 'all'} = {answer.value} at {offset}, {answer.level}"
         versions = [
             one
-            for one in self.truth.by_mark.get(mark, ())
+            for one in self.truth.by_offset.get(offset, ())
             if (
                 one.copy.values.get(key) == answer.value
                 if key
@@ -126,13 +126,17 @@ class Audit:
         if all(node in one.copy.evicted for one in versions):
             self._fail("evicted", f"{description}, although it is evicted")
         floor = asked.min_position
-        if floor is not None and mark < floor.mark and not self.truth.is_ambiguous(floor.mark):
-            self._fail("session", f"{description}, but the read had to include {floor.mark}")
+        if (
+            floor is not None
+            and offset < floor.offset
+            and not self.truth.is_ambiguous(floor.offset)
+        ):
+            self._fail("session", f"{description}, but the read had to include {floor.offset}")
         if asked.max_lag_seq and (lag is None or lag.records > asked.max_lag_seq):
             self._fail("lag", f"{description}, with {lag} and the bound {asked.max_lag_seq}")
         if answer.level != "consistent_prefix" and answer.lag != lag:
             self._fail("lag", f"{description}, with {answer.lag}, but the node's is {lag}")
-        self._check_floor(node, mark, description)
+        self._check_floor(node, offset, description)
         if answer.level == "linearizable":
             self._keep(answer, key, began[0])
             since_fork = began[0] > self.truth.fork_s and began[1] in self.truth.head.history()
@@ -141,7 +145,7 @@ class Audit:
                     "stream", f"{description}, from a history that the restored log does not have"
                 )
 
-    def _check_floor(self, node: str, mark: Mark, told: str) -> None:
+    def _check_floor(self, node: str, offset: Offset, told: str) -> None:
         """Fail if a node answered although it should know that it lacks records below the floor.
 
         A node that recently could not reach the log is excused: it may serve stale reads under the
@@ -154,8 +158,8 @@ class Audit:
             self._fail("floor", f"{told}, although it has long been unable to read the floor")
         due = [floor for at_s, floor in self._floors if at_s < known_s]
         if due and self.truth.fork is None:
-            lacks = (one.copy.mark for one in self.truth.head.history())
-            if any(mark < one and one[1] < due[-1].seq for one in lacks):
+            lacks = (one.copy.offset for one in self.truth.head.history())
+            if any(offset < one and one[1] < due[-1].seq for one in lacks):
                 self._fail("floor", f"{told}, long after the floor had risen to {due[-1].seq}")
 
     def _keep(self, answer: Answer[Any], key: str | None, began: float) -> None:
@@ -177,12 +181,14 @@ class Audit:
         """Check an answer `applied`."""
         assert written.position is not None
         op = self.truth.operations[written.op_id]
-        mark = written.position.mark
+        offset = written.position.offset
         for version in self.truth.effects.get(op.id, ()):
             value = None if op.command is EVICT else version.copy.values.get(op.args.key)
-            if version.copy.mark == mark and written.result.get("value") == value:
+            if version.copy.offset == offset and written.result.get("value") == value:
                 return
-        self._fail("applied", f"{op.id} was answered {written.result} at {mark}, but did not do so")
+        self._fail(
+            "applied", f"{op.id} was answered {written.result} at {offset}, but did not do so"
+        )
 
     def row_written(self, key: str, value: bytes | None) -> None:
         """Note a write of a floor, a position or a hold to the store. None is a deletion."""

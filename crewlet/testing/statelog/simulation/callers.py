@@ -98,7 +98,7 @@ class Callers:
             return refusal.code
         if incarnation.alive:
             event = f"read.{answer.level}" if answer.complete else "read.incomplete"
-            world.note(event, answer.node, key or "all", answer.value, answer.position.mark)
+            world.note(event, answer.node, key or "all", answer.value, answer.position.offset)
             health = machine.health() if answer.node == machine.name and key else None
             lag = answer.lag if health is None else health.lag
             self._audit.answered(answer, key, freshness, began, lag)

@@ -175,14 +175,14 @@ class Faults:
         """Have a node that cannot follow the restored log declare its copy the log's history."""
         healths = [(one, one.health()) for one in self._machines.values() if one.incarnation.alive]
         stuck = [one for one, its in healths if its and (its.wrong_stream or its.below_floor)]
-        generation = self._audit.truth.head.copy.mark[0]
+        generation = self._audit.truth.head.copy.offset[0]
         done = any(its and its.position.generation == generation > 1 for _, its in healths)
         if stuck and not done:
             machine = self._random.choice(stuck)
             self._world.runtime.spawn(machine.reanchor(), machine.incarnation)
             late = self._audit.truth.last_record
             await self._sleep(REANCHOR_S)
-            if late is not None and decoded(late.body).gen < self._audit.truth.head.copy.mark[0]:
+            if late is not None and decoded(late.body).gen < self._audit.truth.head.copy.offset[0]:
                 with suppress(LogError):  # a request from before the re-anchor arrives after it
                     await machine.logs.append(STREAM, late.subject, late.body)
 

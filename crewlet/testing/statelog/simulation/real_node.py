@@ -15,13 +15,13 @@ from crewlet.errors import CrewletError
 from crewlet.storage.statelog import schema
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.copy.decisions import EVICT, Operation
-from crewlet.storage.statelog.copy.fold import Batch
 from crewlet.storage.statelog.copy.replica import Replica
+from crewlet.storage.statelog.copy.transaction import Batch
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.holder_server import HolderServer
 from crewlet.storage.statelog.holders import wire as holder_wire
 from crewlet.storage.statelog.holders.client import Holders
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 from crewlet.storage.statelog.reads import Health
 from crewlet.storage.statelog.refusals import WriteRefused
 from crewlet.storage.statelog.register import DomainSpec
@@ -146,7 +146,7 @@ class RealNode(Machine):
         self._servers = servers
         self._file = MemoryFile()
         self._earlier: list[bytes] = []
-        self._retained_at: Mark | None = None
+        self._retained_at: Offset | None = None
 
     @property
     def replica(self) -> Replica | None:
@@ -265,11 +265,11 @@ class RealNode(Machine):
         health = replica.health()
         values = {str(key): value for key, value in file.db.execute("SELECT * FROM register")}
         event = "halt" if health.halted else "retain" if at.retained else "commit"
-        self.world.note(f"node.{event}", self.name, at.position.mark)
-        if not at.retained and self._retained_at == at.position.mark:
+        self.world.note(f"node.{event}", self.name, at.position.offset)
+        if not at.retained and self._retained_at == at.position.offset:
             self._note("node.caught_up")
-        self._retained_at = at.position.mark if at.retained else None
+        self._retained_at = at.position.offset if at.retained else None
         digest = None if at.retained else replica.digest()
-        self.audit.committed(self.name, at.position.mark, at.at_us, values, digest)
+        self.audit.committed(self.name, at.position.offset, at.at_us, values, digest)
         self._earlier.append(file.db.serialize("main") or b"")
         self.on_commit()

@@ -10,7 +10,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.bodies import RawWebhook
 from crewlet.features.work.wakes.feed import WakeFeed
-from crewlet.storage.statelog.position import Mark, Position
+from crewlet.storage.statelog.position import Offset, Position
 from crewlet.testing.statelog.registers import NAME, Amount
 from crewlet.testing.statelog.simulation.links import Link
 from crewlet.testing.statelog.simulation.real_node import RealNode
@@ -30,7 +30,7 @@ class WakeSingleton:
         self._world = world
         self._truth = truth
         self._nodes = nodes
-        self._published: set[Mark] = set()
+        self._published: set[Offset] = set()
         self._fence = 0
 
     async def run(self) -> None:
@@ -46,7 +46,7 @@ class WakeSingleton:
 
     def unfinished(self) -> tuple[str, str] | None:
         """Return (invariant, problem) if the wakes of a record are still unpublished, else None."""
-        missing = self._missing(self._truth.head.copy.mark)
+        missing = self._missing(self._truth.head.copy.offset)
         return ("wakes", f"the wakes of {missing} were never published") if missing else None
 
     def _take(self, node: RealNode) -> Link:
@@ -75,20 +75,22 @@ class WakeSingleton:
         return link
 
     def _receive(self, node: str, event: Event) -> None:
-        mark = Position.parse(event.read(RawWebhook).delivery).mark
-        self._world.note("wakes.again" if mark in self._published else "wakes.first", node, mark)
-        self._published.add(mark)
-        if missing := self._missing(mark):
-            self._world.fail("wakes", f"{node} published {mark} before {missing}")
+        offset = Position.parse(event.read(RawWebhook).delivery).offset
+        self._world.note(
+            "wakes.again" if offset in self._published else "wakes.first", node, offset
+        )
+        self._published.add(offset)
+        if missing := self._missing(offset):
+            self._world.fail("wakes", f"{node} published {offset} before {missing}")
 
-    def _missing(self, through: Mark) -> list[Mark]:
-        """The records up to a mark that wake a seat and are unpublished. A restore loses some."""
+    def _missing(self, through: Offset) -> list[Offset]:
+        """The records up to an offset whose wakes are unpublished. A restore loses some."""
         if self._truth.fork is not None:
             return []
         operations = self._truth.operations
         return [
-            one.copy.mark
+            one.copy.offset
             for one in self._truth.head.history()
-            if one.copy.mark <= through and one.copy.mark not in self._published
+            if one.copy.offset <= through and one.copy.offset not in self._published
             if one.op and isinstance(operations[one.op].args, Amount)
         ]

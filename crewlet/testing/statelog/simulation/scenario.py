@@ -7,7 +7,7 @@ from typing import Final
 
 from crewlet.broker.coordination.store import Store
 from crewlet.errors import CrewletError
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 from crewlet.storage.statelog.retention.rows import RetentionRows
 from crewlet.storage.statelog.retention.trimmer import Trimmer
 from crewlet.testing.statelog.registers import ADD, NAME, REGISTERS, Amount
@@ -23,7 +23,7 @@ from crewlet.testing.statelog.simulation.world import World, WorldClock
 RECOVERY_S: Final = 150.0
 TRIMS: Final = 4
 
-Cursor = Callable[[Store, str], Awaitable[Mark]]
+Cursor = Callable[[Store, str], Awaitable[Offset]]
 
 
 class Scenario:

@@ -9,7 +9,7 @@ from crewlet.broker.logs import LogEntry
 from crewlet.storage.statelog import own_records
 from crewlet.storage.statelog.copy.decisions import Operation
 from crewlet.storage.statelog.envelope import OPERATOR, Author, Envelope
-from crewlet.storage.statelog.position import Mark
+from crewlet.storage.statelog.position import Offset
 from crewlet.testing.statelog.registers import REGISTERS, Amount, Swap
 from crewlet.testing.statelog.simulation.model import Copy, decoded
 from crewlet.testing.statelog.simulation.world import BARRIER, World
@@ -41,18 +41,18 @@ class Truth:
         self._world = world
         self.root = self.head = Version(Copy(), None)
         self.by_time = {0: self.root}
-        self.by_mark = {self.root.copy.mark: [self.root]}
+        self.by_offset = {self.root.copy.offset: [self.root]}
         self.effects: dict[str, list[Version]] = {}
         self.operations: dict[str, Operation] = {}
         self.last_record: LogEntry | None = None
-        self.fork: Mark | None = None
+        self.fork: Offset | None = None
         self.fork_s = float("inf")
         self._anchor: tuple[Author | None, Version] = (None, self.root)
 
     def rewind(self, version: Version) -> None:
         """The log continues from this version, after a restore."""
         self.head = version
-        self.fork = version.copy.mark
+        self.fork = version.copy.offset
         self.fork_s = self._world.runtime.time()
 
     def anchor(self, at_us: int) -> Author:
@@ -61,9 +61,9 @@ class Truth:
         self._anchor = (author, self.by_time[at_us])
         return author
 
-    def is_ambiguous(self, mark: Mark) -> bool:
+    def is_ambiguous(self, offset: Offset) -> bool:
         """Whether a position may name different records before and after the restore."""
-        return self.fork is not None and mark[0] == self.fork[0] and mark > self.fork
+        return self.fork is not None and offset[0] == self.fork[0] and offset > self.fork
 
     def stored(self, entry: LogEntry, node: str) -> None:
         """Add the version after a record that the broker has just stored, and check it."""
@@ -82,7 +82,7 @@ class Truth:
             return
         known = outcome.entry.verdict if outcome.entry and outcome.verdict == "apply" else ""
         verdict = known or outcome.verdict
-        self._world.note(f"record.{verdict}", node, outcome.mark, record.op[-6:], record.kind)
+        self._world.note(f"record.{verdict}", node, outcome.offset, record.op[-6:], record.kind)
         if len(after.copy.ledger) < len(before.copy.ledger):
             self._world.note("ledger.expired")
         self._add(entry, after)
@@ -94,7 +94,7 @@ class Truth:
 
     def _add(self, entry: LogEntry, version: Version) -> None:
         self.head = self.by_time[entry.at_us] = version
-        self.by_mark.setdefault(version.copy.mark, []).append(version)
+        self.by_offset.setdefault(version.copy.offset, []).append(version)
 
     def _check_effect(self, record: Envelope, before: Version, after: Version) -> None:
         """Fail if a record repeats an operation, has an evicted writer or loses an update."""

@@ -11,8 +11,8 @@ from crewlet.features.knowledge.pages import arguments, commands, versions
 from crewlet.features.knowledge.pages.deltas import delta, rebuilt
 from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.storage.statelog import schema
-from crewlet.storage.statelog.copy import upgrade as migration
-from crewlet.storage.statelog.copy.upgrade import Migration
+from crewlet.storage.statelog.copy import migration as migration
+from crewlet.storage.statelog.copy.migration import Migration
 from tests.features.knowledge.pages.wiki import DEV, Wiki
 from tests.storage.statelog.replicas import with_fleet
 

@@ -61,7 +61,7 @@ def test_a_backlog_is_published_in_order_and_the_cursor_passes_silent_records(mo
         bodies = [event.body[-1] for turn in scene.turns for event in turn.events]
         assert bodies[1:] == ["0", "1", "2", "3"]
         silent = await scene.set(by=seat("dev"), state="doing", wait_s=feed.SAVE_S + 1)
-        assert await read_cursor(node.broker.store, "tracker") == silent.position.mark
+        assert await read_cursor(node.broker.store, "tracker") == silent.position.offset
 
     in_scene(test)
 
@@ -78,7 +78,7 @@ def test_a_retained_record_holds_the_cursor_and_then_becomes_a_dead_letter(monke
             await scene.new(assignee="ops", wait_s=20)
             assert scene.woken() == []
             store = scene.first.node.broker.store
-            assert await read_cursor(store, "tracker") == first.position.mark
+            assert await read_cursor(store, "tracker") == first.position.offset
             await asyncio.sleep(15)
             assert scene.woken() == [("ops", "assigned")]
         (letter,) = await scene.first.ask("dlq.list")

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from crewlet.agents.prompt import mail_text
+from crewlet.agents.prompt import input_text
 from crewlet.storage.statelog.refusals import WriteRefused
 from crewlet.turn import ItemCost, Nak, Suspend
 from tests.features.approvals.office import Office
@@ -31,7 +31,7 @@ def test_each_attempt_is_charged_and_the_next_turn_is_told() -> None:
         assert scene.turns[2].work_item_cost == ItemCost(
             turns=2, tokens=200, cost_usd=0.5, seconds=4
         )
-        assert "The item has cost 2 turns, 200 tokens, 0.5000 USD." in mail_text(scene.turns[2])
+        assert "The item has cost 2 turns, 200 tokens, 0.5000 USD." in input_text(scene.turns[2])
         cost = (await scene.item()).cost
         assert (cost.turns, cost.tokens, cost.cost_usd) == (3, 400, 1.0)
 

@@ -15,7 +15,7 @@ import structlog
 from msgspec.structs import replace
 
 from crewlet.agents.conversation import copies
-from crewlet.agents.conversation.handed import edited
+from crewlet.agents.conversation.injected_texts import edited
 from crewlet.agents.conversation.log_store import started_at
 from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
 from crewlet.agents.conversation.transcripts.interrupted import INTERRUPTED

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from datetime import UTC
 from typing import TYPE_CHECKING, Final
 
-from crewlet.agents.prompt import fenced
+from crewlet.agents.prompt import as_data
 from crewlet.agents.tools.limits import cut
 from crewlet.common.wording import argument, code_block, counted
 from crewlet.features.approvals.grammar import APPROVE
@@ -364,7 +364,7 @@ def for_agent(found: Finding, base: str, *, in_turn: bool, is_rebased: bool = Fa
     facts = f"{found.text}\n{found.output}".strip()
     advice = advice_for(found, base, is_rebased=is_rebased)
     if in_turn:
-        return f"{NOT_POSTED}\n{fenced(facts)}\n{advice}"
+        return f"{NOT_POSTED}\n{as_data(facts)}\n{advice}"
     return f"Your work was not merged.\n{facts}\n{advice}"
 
 

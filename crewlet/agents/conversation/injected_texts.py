@@ -1,9 +1,8 @@
-"""Edits the texts that the node has handed to a model, in the stored rows of a log. No I/O.
+"""Edits the texts that the node has given a model, in the stored rows of a log. No I/O.
 
-Those are the *briefing* (the node's own message to the model, with the seat's lessons), the results
-of tools, and the summaries that may quote either. What a person or the model has said is never
-touched. Rows are edited as plain JSON, so that the fields of a later version stay; rows.py has
-their shapes.
+Those are the node's own message with the seat's lessons, the results of tools, and the summaries
+that may quote either. What a person or the model has said is never touched. Rows are edited as
+plain JSON, so that the fields of a later version stay; rows.py has their shapes.
 """
 
 from collections.abc import Callable, Collection, Iterator
@@ -12,16 +11,15 @@ from typing import Any
 import msgspec
 
 from crewlet.agents.conversation.memory.situation import NOTES
-from crewlet.agents.conversation.rows import MARK
+from crewlet.agents.conversation.rows import METADATA
 
 type _Json = dict[str, Any]
 
 
 def edited(value: bytes, edit: Callable[[str], str], emptied: Collection[str] = ()) -> bytes:
-    """Return the row with `edit` applied to each handed text, and the notes `emptied` made empty.
+    """Return the row with `edit` applied to each such text, and the notes `emptied` made empty.
 
-    A *note* is a key and a text that a log stores, and `emptied` has such keys. If nothing changes,
-    the result is `value` itself.
+    `emptied` has keys of `Note` rows. If nothing changes, the result is `value` itself.
     """
     row = msgspec.json.decode(value)
     if not isinstance(row, dict):
@@ -39,11 +37,11 @@ def _handed(row: _Json) -> Iterator[tuple[_Json, str]]:
     """Yield each handed text of the row, as the object that has it and its key there."""
     messages = [row.get("message", {}), *row.get("previous", ()), *row.get("messages", ())]
     for message in messages:
-        mark = message.get(MARK, {})  # crewlet's own fields of the message
-        may_quote_results = mark.get("kind") == "summary" or (
-            mark.get("own") and mark.get("renewed")
+        meta = message.get(METADATA, {})  # crewlet's own fields of the message
+        may_quote_results = meta.get("kind") == "summary" or (
+            meta.get("own") and meta.get("renewed")
         )
-        if mark.get("topic") == NOTES or may_quote_results or message.get("role") == "tool":
+        if meta.get("topic") == NOTES or may_quote_results or message.get("role") == "tool":
             yield message, "content"
     for turn in (row, *row.get("earlier", ())):
         yield from ((write, "result") for write in turn.get("writes", ()) if "result" in write)

@@ -23,13 +23,13 @@ from crewlet.events import Event, decode
 from crewlet.events.bodies.tasks import task_id_of
 
 
-class Place(Struct, frozen=True):
+class LetterCursor(Struct, frozen=True):
     """A dead letter's position in the stream of dead letters, and the time when it was stored."""
 
     position: int
     at: datetime
 
-    def covers(self, other: Place) -> bool:
+    def covers(self, other: LetterCursor) -> bool:
         """Whether `other` is this dead letter or an earlier one.
 
         The time is compared too, because positions restart if the stream is recreated.
@@ -81,32 +81,32 @@ class ReadsLetters(Protocol):
 
     The functions of this module say what each method returns."""
 
-    async def last_letter(self) -> Place | None: ...
+    async def last_letter(self) -> LetterCursor | None: ...
 
-    def letters_after(self, place: Place | None) -> AsyncIterator[DeadLetter]: ...
+    def letters_after(self, cursor: LetterCursor | None) -> AsyncIterator[DeadLetter]: ...
 
     async def letter_heads(self, limit: int, topic: str) -> Sequence[LetterHead]: ...
 
     async def count_letters(self) -> Counts: ...
 
 
-async def last_letter(broker: CompanyBroker) -> Place | None:
-    """Return a `Place` that covers all stored dead letters, or None if there are none."""
+async def last_letter(broker: CompanyBroker) -> LetterCursor | None:
+    """Return a `LetterCursor` that covers all stored dead letters, or None if there are none."""
     if isinstance(broker, ReadsLetters):
         return await broker.last_letter()
-    return next(map(place_of, await broker.dead_letters(1)), None)
+    return next(map(cursor_of, await broker.dead_letters(1)), None)
 
 
 async def letters_after(
-    broker: CompanyBroker, place: Place | None = None
+    broker: CompanyBroker, cursor: LetterCursor | None = None
 ) -> AsyncGenerator[DeadLetter]:
-    """Yield the dead letters after `place`, or all of them without one, the oldest first."""
+    """Yield the dead letters after `cursor`, or all of them without one, the oldest first."""
     if isinstance(broker, ReadsLetters):
-        async for letter in broker.letters_after(place):
+        async for letter in broker.letters_after(cursor):
             yield letter
         return
     for letter in reversed(await broker.dead_letters(sys.maxsize)):
-        if place is None or not place.covers(place_of(letter)):
+        if cursor is None or not cursor.covers(cursor_of(letter)):
             yield letter
 
 
@@ -129,8 +129,8 @@ async def count_letters(broker: CompanyBroker) -> Counts:
     return Counts(dict(by_seat), letters[-1].at if letters else None)
 
 
-def place_of(letter: DeadLetter | LetterHead) -> Place:
-    return Place(int(letter.id), letter.at)
+def cursor_of(letter: DeadLetter | LetterHead) -> LetterCursor:
+    return LetterCursor(int(letter.id), letter.at)
 
 
 def copy_id(letter: DeadLetter | LetterHead) -> str:

@@ -3,13 +3,12 @@
 The domain's rows, the results of the operations and the copy's position change together, so a crash
 applies no record twice.
 
-A *mark* is a record's generation and sequence. A record that this node cannot apply, such as one of
-a newer version, is *retained*: kept aside and tried again later. A *gate* is a record that decides
-whether later ones count, such as an eviction. The applier stops at one that it cannot apply.
+A record that this node cannot apply, such as one of a newer version, is retained and tried again
+later. But the applier stops at such a record if it decides whether later ones count, as an eviction
+does.
 
-The *checkpoint* is the mark up to which the copy has dealt with the log. The *ledger* is the table
-of results by operation id, with which a repeated operation is recognised. verdicts.py explains the
-verdicts, such as `apply`, `copy` and `raced`.
+Each operation's result is stored in a ledger, so that a repeat of the operation is recognised.
+verdicts.py explains the verdicts, such as `apply`, `copy` and `raced`.
 """
 
 import contextlib
@@ -28,7 +27,7 @@ from crewlet.storage.statelog.domain import Applied, Domain, Rejected, Stored
 from crewlet.storage.statelog.envelope import Envelope
 from crewlet.storage.statelog.operation_id import lowest_since
 from crewlet.storage.statelog.own_records import Eviction, Generation, Void
-from crewlet.storage.statelog.position import Mark, Position
+from crewlet.storage.statelog.position import Offset, Position
 from crewlet.storage.statelog.verdicts import Facts, LedgerEntry, Verdict
 
 MAX_ROWS: Final = 4000
@@ -54,18 +53,18 @@ _ALONE: Final = ("BEGIN IMMEDIATE", "COMMIT", "ROLLBACK")
 _NESTED: Final = ("SAVEPOINT batch", "RELEASE batch", "ROLLBACK TO batch; RELEASE batch")
 """The SQL to begin, commit and roll back a batch: on its own, or inside an open transaction."""
 
-_RAISE_MARK: Final = (
+_RAISE_OFFSET: Final = (
     " VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET generation = excluded.generation,"
     " seq = excluded.seq WHERE (excluded.generation, excluded.seq) > (generation, seq)"
 )
-"""The end of an INSERT that stores a key's mark, unless the key has a later one."""
+"""The end of an INSERT that stores a key's offset, unless the key has a later one."""
 
 
 class Outcome(Struct, frozen=True):
     """What became of one record. `entry` is its result, for the verdicts `apply` and `copy`."""
 
     op: str
-    mark: Mark
+    offset: Offset
     verdict: Verdict
     entry: LedgerEntry | None = None
 
@@ -78,7 +77,7 @@ class End(Struct, frozen=True):
 
     changes: int
     checkpoint: schema.Checkpoint
-    evictions: list[tuple[Mark, str, bool]]
+    evictions: list[tuple[Offset, str, bool]]
 
 
 class Batch(Struct, kw_only=True):
@@ -96,8 +95,8 @@ class Batch(Struct, kw_only=True):
     checkpoint: schema.Checkpoint
     records: int = 0
     outcomes: list[Outcome] = field(default_factory=list)
-    failures: dict[Mark, Exception] = field(default_factory=dict)
-    strays: list[Mark] = field(default_factory=list)
+    failures: dict[Offset, Exception] = field(default_factory=dict)
+    strays: list[Offset] = field(default_factory=list)
     halted: str = ""
     foreign: str = ""
     end: End | None = None
@@ -120,7 +119,7 @@ def apply_batch(
     checkpoint and the evictions are taken from it and not read again.
     """
 
-    def run(fold: Fold) -> None:
+    def run(fold: BatchApplier) -> None:
         limit = db.total_changes() + MAX_ROWS
         for entry in entries:
             if not fold.take(entry) or db.total_changes() >= limit or is_late():
@@ -131,11 +130,11 @@ def apply_batch(
 
 def apply_retained(db: apsw.Connection, domain: Domain) -> Batch:
     """Judge all retained records again, and apply those that this build can."""
-    return _transaction(db, domain, Fold.retry_retained, None)
+    return _transaction(db, domain, BatchApplier.retry_retained, None)
 
 
 def _transaction(
-    db: apsw.Connection, domain: Domain, run: Callable[[Fold], None], last: End | None
+    db: apsw.Connection, domain: Domain, run: Callable[[BatchApplier], None], last: End | None
 ) -> Batch:
     """Call `run` in a transaction, or in a savepoint if the caller has a transaction open.
 
@@ -144,13 +143,13 @@ def _transaction(
     """
     is_nested = db.in_transaction
     begin, commit, rollback = _NESTED if is_nested else _ALONE
-    failures: dict[Mark, Exception] = {}
+    failures: dict[Offset, Exception] = {}
     # No savepoints at first: they cost a seventh of a batch, and few records need to be undone.
     savepoints = False
     while True:
         db.execute(begin)
         try:
-            fold = Fold(db, domain, failures, last, savepoints=savepoints)
+            fold = BatchApplier(db, domain, failures, last, savepoints=savepoints)
             run(fold)
             batch = fold.finish()
             db.execute(commit)
@@ -172,14 +171,14 @@ def _undo(db: apsw.Connection, rollback: str) -> None:
             return
 
 
-class Fold:
+class BatchApplier:
     """Applies records within one transaction. Call `take` for each record, and then `finish`."""
 
     def __init__(
         self,
         db: apsw.Connection,
         domain: Domain,
-        failures: dict[Mark, Exception],
+        failures: dict[Offset, Exception],
         last: End | None,
         *,
         savepoints: bool,
@@ -195,108 +194,108 @@ class Fold:
             self._evictions = schema.evictions(self._tables)
             start = schema.checkpoint(self._tables, self._evictions)
         self._batch = Batch(checkpoint=start, failures=failures)
-        self._mark: Mark = (start.generation, start.seq)
+        self._offset: Offset = (start.generation, start.seq)
         self._at_us = start.at_us
         self._retained = start.retained
         self._gated = False
         """Whether a record has evicted or readmitted a node, or opened a generation."""
         # The latest mark of each subject and of each path in this batch. `finish` stores them.
-        self._on_log: dict[str, Mark] = {}
-        self._touched: dict[str, Mark] = {}
+        self._on_log: dict[str, Offset] = {}
+        self._touched: dict[str, Offset] = {}
 
     def take(self, entry: LogEntry) -> bool:
         """Move the checkpoint to the next record. Return False if the applier must stop at it."""
         # The record is applied already, by a commit that reported an error but had succeeded.
-        if entry.seq <= self._mark[1]:
+        if entry.seq <= self._offset[1]:
             self._batch.records += 1
             return True
-        mark = self._judge(entry, (self._mark[0], entry.seq), again=False)
-        if mark is None:
+        offset = self._judge(entry, (self._offset[0], entry.seq), again=False)
+        if offset is None:
             return False
         if entry.at_us // verdicts.HOUR_US != self._at_us // verdicts.HOUR_US:
             self._forget(entry.at_us)
-        self._mark = self._on_log[entry.subject] = mark
+        self._offset = self._on_log[entry.subject] = offset
         self._at_us = entry.at_us
         self._batch.records += 1
         return True
 
     def retry_retained(self) -> None:
-        marks = self._tables.all("SELECT generation, seq FROM log_retained ORDER BY 1, 2")
+        offsets = self._tables.all("SELECT generation, seq FROM log_retained ORDER BY 1, 2")
         self._tables.execute("DELETE FROM log_retained_paths")
         self._retained = 0
-        for mark in marks:
+        for offset in offsets:
             [(subject, body, at_us)] = self._tables.all(
                 "DELETE FROM log_retained WHERE generation = ? AND seq = ?"
                 " RETURNING subject, body, at_us",
-                mark,
+                offset,
             )
-            self._judge(LogEntry(mark[1], subject, body, at_us), mark, again=True)
+            self._judge(LogEntry(offset[1], subject, body, at_us), offset, again=True)
             self._batch.outcomes.clear()  # their writers have long been answered
         self._forget(self._at_us)
 
     def finish(self) -> Batch:
-        """Store the new checkpoint and marks, and return what the transaction did."""
-        for table, marks in (("log_subjects", self._on_log), ("log_touched", self._touched)):
-            if rows := [(key, *mark) for key, mark in marks.items()]:
-                self._db.executemany(f"INSERT INTO {table}{_RAISE_MARK}", rows)
+        """Store the new checkpoint and offsets, and return what the transaction did."""
+        for table, offsets in (("log_subjects", self._on_log), ("log_touched", self._touched)):
+            if rows := [(key, *offset) for key, offset in offsets.items()]:
+                self._db.executemany(f"INSERT INTO {table}{_RAISE_OFFSET}", rows)
         self._tables.execute(
             "UPDATE log_checkpoint SET generation = ?, seq = ?, at_us = ?, retained = ?",
-            (*self._mark, self._at_us, self._retained),
+            (*self._offset, self._at_us, self._retained),
         )
         start = self._batch.checkpoint
-        if self._gated or self._retained or start.retained or self._mark[0] != start.generation:
+        if self._gated or self._retained or start.retained or self._offset[0] != start.generation:
             self._batch.checkpoint = schema.checkpoint(self._tables)
         else:
-            self._batch.checkpoint = replace(start, seq=self._mark[1], at_us=self._at_us)
+            self._batch.checkpoint = replace(start, seq=self._offset[1], at_us=self._at_us)
         self._batch.end = End(self._db.total_changes(), self._batch.checkpoint, self._evictions)
         return self._batch
 
-    def _judge(self, entry: LogEntry, mark: Mark, *, again: bool) -> Mark | None:
+    def _judge(self, entry: LogEntry, offset: Offset, *, again: bool) -> Offset | None:
         """Apply, retain or drop a record, as `verdicts.judge` says.
 
-        Return its mark, or None if the applier must stop at it. `again` is True for a retained
+        Return its offset, or None if the applier must stop at it. `again` is True for a retained
         record that is tried again. That cannot stop the applier, whose checkpoint is already past
         it.
         """
         record = envelope.decode(entry.body)
         if record is None and envelope.is_stray(entry.body):
-            self._batch.strays.append(mark)
-            return mark
+            self._batch.strays.append(offset)
+            return offset
         if record is None:
-            return self._retain(entry, mark, None, "its envelope cannot be read")
+            return self._retain(entry, offset, None, "its envelope cannot be read")
         own = own_records.body_of(record) if record.kind in own_records.KINDS else None
-        facts = self._facts(record, own, mark, entry.at_us)
+        facts = self._facts(record, own, offset, entry.at_us)
         verdict = verdicts.judge(record, facts)
         # A new generation is never just dropped like another record. Its writer goes on in that
         # generation anyway, so this copy either follows or stops.
-        if isinstance(own, Generation) and own.generation > mark[0] and verdict != "halt":
-            if verdict == "apply" and own.after == self._mark:
-                mark = (own.generation, entry.seq)
+        if isinstance(own, Generation) and own.generation > offset[0] and verdict != "halt":
+            if verdict == "apply" and own.after == self._offset:
+                offset = (own.generation, entry.seq)
             else:
                 verdict = "foreign"
         if verdict in ("halt", "foreign"):
             if again:
-                return self._retain(entry, mark, None, "it is a gate that cannot be applied")
-            self._stop(record, mark, verdict)
+                return self._retain(entry, offset, None, "it is a gate that cannot be applied")
+            self._stop(record, offset, verdict)
             return None
         ledger = facts.ledger if verdict == "copy" else None
         if verdicts.is_retained(record, verdict, facts):
             reason = "it follows a retained record" if facts.readable else f"version {record.v}"
-            self._retain(entry, mark, record, reason)
-        elif verdict == "apply" and (ledger := self._run(record, own, mark, entry.at_us)) is None:
-            error = self._batch.failures[mark]
-            self._retain(entry, mark, record, f"applying it raised {type(error).__name__}")
+            self._retain(entry, offset, record, reason)
+        elif verdict == "apply" and (ledger := self._run(record, own, offset, entry.at_us)) is None:
+            error = self._batch.failures[offset]
+            self._retain(entry, offset, record, f"applying it raised {type(error).__name__}")
             verdict = "retain"
         # A record that lost a race leaves its bases untouched. Otherwise two writers with the same
         # base could defeat each other for ever.
         elif verdict != "raced":
             for path in record.bases:
-                self._touched[path] = mark
-        self._batch.outcomes.append(Outcome(record.op, mark, verdict, ledger))
-        return mark
+                self._touched[path] = offset
+        self._batch.outcomes.append(Outcome(record.op, offset, verdict, ledger))
+        return offset
 
     def _facts(
-        self, record: Envelope, own: own_records.Body | None, mark: Mark, at_us: int
+        self, record: Envelope, own: own_records.Body | None, offset: Offset, at_us: int
     ) -> Facts:
         """Read from the copy what `verdicts.judge` needs to know about this record."""
         tables = self._tables
@@ -304,10 +303,10 @@ class Fold:
         deleted = schema.deleted_at(tables, record.subject)
         own_gate = record.kind in own_records.GATES
         facts = Facts(
-            generation=mark[0],
+            generation=offset[0],
             at_us=at_us,
-            abandoned=record.gen < mark[0] and self._is_abandoned(record.gen),
-            deleted=deleted is not None and deleted < mark,
+            abandoned=record.gen < offset[0] and self._is_abandoned(record.gen),
+            deleted=deleted is not None and deleted < offset,
             readable=own is not None if is_own else record.v <= self._domain.version,
             gate=own_gate or record.kind in self._domain.gates,
             own_gate=own_gate,
@@ -321,7 +320,7 @@ class Fold:
             facts.meets_retained = schema.meets_retained(tables, verdicts.footprint(record))
             facts.scope_unknown = schema.retained_at(tables, scope.EVERYTHING) is not None
         for at, node, evicted in self._evictions:
-            if node == record.node and at < mark:
+            if node == record.node and at < offset:
                 readmitted = facts.evicted and not evicted
                 facts.evicted = evicted
                 facts.admitted = at if readmitted else facts.admitted
@@ -332,9 +331,9 @@ class Fold:
         lists = self._tables.all("SELECT abandons FROM log_generations")
         return any(generation in msgspec.json.decode(one) for (one,) in lists)
 
-    def _stop(self, record: Envelope, mark: Mark, verdict: Verdict) -> None:
+    def _stop(self, record: Envelope, offset: Offset, verdict: Verdict) -> None:
         """Note in the batch why the applier cannot go past this record."""
-        where = Position(self._domain.stream, *mark)
+        where = Position(self._domain.stream, *offset)
         if verdict == "halt":
             self._batch.halted = (
                 f"this node cannot apply the {record.kind[:40]} record of version {record.v} at "
@@ -343,7 +342,9 @@ class Fold:
         else:
             self._batch.foreign = f"from {where} on, the log continues another node's copy"
 
-    def _retain(self, entry: LogEntry, mark: Mark, record: Envelope | None, reason: str) -> Mark:
+    def _retain(
+        self, entry: LogEntry, offset: Offset, record: Envelope | None, reason: str
+    ) -> Offset:
         """Keep a record aside, with the paths that it may change.
 
         Without `record`, that is all paths.
@@ -352,29 +353,29 @@ class Fold:
         paths = (scope.EVERYTHING,) if record is None else verdicts.footprint(record)
         self._tables.execute(
             "INSERT INTO log_retained VALUES (?, ?, ?, ?, ?, ?, ?)",
-            (*mark, entry.at_us, version, reason, entry.subject, entry.body),
+            (*offset, entry.at_us, version, reason, entry.subject, entry.body),
         )
         self._db.executemany(
             "INSERT OR IGNORE INTO log_retained_paths VALUES (?, ?, ?, ?)",
-            [(path, *mark, version) for path in paths],
+            [(path, *offset, version) for path in paths],
         )
         self._retained += 1
-        return mark
+        return offset
 
     def _run(
-        self, record: Envelope, own: own_records.Body | None, mark: Mark, at_us: int
+        self, record: Envelope, own: own_records.Body | None, offset: Offset, at_us: int
     ) -> LedgerEntry | None:
         """Write a record's rows and its ledger entry. Return None if the domain's code raised."""
-        if mark in self._batch.failures:
+        if offset in self._batch.failures:
             return None
         if self._savepoints:
             self._db.execute("SAVEPOINT record")
         try:
-            entry = self._effect(record, own, mark, at_us)
+            entry = self._effect(record, own, offset, at_us)
         except (*FAULTS, _RolledBack):
             raise
         except Exception as error:
-            self._batch.failures[mark] = error
+            self._batch.failures[offset] = error
             if not (self._savepoints and self._db.in_transaction):
                 raise _RolledBack from error
             self._db.execute("ROLLBACK TO record; RELEASE record")
@@ -383,20 +384,20 @@ class Fold:
             self._db.execute("RELEASE record")
         self._db.execute(
             "INSERT OR REPLACE INTO log_ledger VALUES (?, ?, ?, ?, ?, ?, ?)",
-            (record.op, *mark, entry.subject, entry.request, entry.verdict, entry.result),
+            (record.op, *offset, entry.subject, entry.request, entry.verdict, entry.result),
         )
         return entry
 
     def _effect(
-        self, record: Envelope, own: own_records.Body | None, mark: Mark, at_us: int
+        self, record: Envelope, own: own_records.Body | None, offset: Offset, at_us: int
     ) -> LedgerEntry:
         """Apply a record, and return its result for the ledger. A rejection changes no rows."""
         if isinstance(own, Void):
-            return LedgerEntry(mark, record.subject, record.request, "void", b"{}")
+            return LedgerEntry(offset, record.subject, record.request, "void", b"{}")
         if own is not None:
-            self._open_or_close_gate(own, mark)
-            return LedgerEntry(mark, record.subject, record.request, "applied", b"{}")
-        stored = Stored(record, Position(self._domain.stream, *mark), at_us)
+            self._open_or_close_gate(own, offset)
+            return LedgerEntry(offset, record.subject, record.request, "applied", b"{}")
+        stored = Stored(record, Position(self._domain.stream, *offset), at_us)
         changes = self._db.total_changes()
         try:
             applied = self._domain.apply(self._tables, stored)
@@ -406,39 +407,40 @@ class Fold:
             elif self._db.total_changes() != changes or not self._db.in_transaction:
                 raise _RolledBack from no
             result = msgspec.json.encode((no.reason, str(no), no.details))
-            return LedgerEntry(mark, record.subject, record.request, "rejected", result)
+            return LedgerEntry(offset, record.subject, record.request, "rejected", result)
         self._keep(stored, applied)
         result = msgspec.json.encode(dict(applied.result))
-        return LedgerEntry(mark, record.subject, record.request, "applied", result)
+        return LedgerEntry(offset, record.subject, record.request, "applied", result)
 
     def _keep(self, stored: Stored, applied: Applied) -> None:
         """Store what an applied record has deleted for good, and the wakes that it causes."""
-        mark = stored.position.mark
+        offset = stored.position.offset
         for kind, id in applied.deletes:
             subject = topics.state_record(self._domain.name, kind, id)
             self._tables.execute(
-                "INSERT OR IGNORE INTO log_deleted VALUES (?, ?, ?)", (subject, *mark)
+                "INSERT OR IGNORE INTO log_deleted VALUES (?, ?, ?)", (subject, *offset)
             )
         for conversation in applied.forgets:
             schema.forget_wakes(self._tables, conversation)
         if applied.wakes:
             author, wakes = map(msgspec.json.encode, (stored.record.by, applied.wakes))
             self._tables.execute(
-                "INSERT INTO log_wakes VALUES (?, ?, ?, ?, ?)", (*mark, stored.at_us, author, wakes)
+                "INSERT INTO log_wakes VALUES (?, ?, ?, ?, ?)",
+                (*offset, stored.at_us, author, wakes),
             )
 
-    def _open_or_close_gate(self, body: Eviction | Generation, mark: Mark) -> None:
+    def _open_or_close_gate(self, body: Eviction | Generation, offset: Offset) -> None:
         """Store the eviction or readmission of a node, or the start of a new generation."""
         self._gated = True
         if isinstance(body, Eviction):
             self._tables.execute(
-                "INSERT INTO log_evictions VALUES (?, ?, ?, ?)", (*mark, body.node, body.evicted)
+                "INSERT INTO log_evictions VALUES (?, ?, ?, ?)", (*offset, body.node, body.evicted)
             )
             self._evictions = schema.evictions(self._tables)
         else:
             self._tables.execute(
                 "INSERT INTO log_generations VALUES (?, ?, ?)",
-                (*mark, msgspec.json.encode(body.abandons)),
+                (*offset, msgspec.json.encode(body.abandons)),
             )
 
     def _forget(self, at_us: int) -> None:

@@ -3,8 +3,6 @@
 Recent turns stay "whole", with their tool calls and results. Older ones are reduced to what was
 said, plus a list of their writing calls. Texts older than the retention are dropped.
 
-A message's *mark* is what the node knows of it, such as when it was said (history.py).
-
 All that a model keeps of earlier turns is in `Start.previous`. Every reader of the log builds the
 same messages from it. That matters because a compaction's `Replaced.count` is an index into them.
 """
@@ -18,11 +16,11 @@ from msgspec.structs import replace
 from crewlet.agents.conversation.memory import refusals
 from crewlet.agents.conversation.memory.dialogue import own_answer, remark, said_in
 from crewlet.agents.conversation.memory.history import (
-    Mark,
-    mark_of,
+    Metadata,
+    metadata_of,
     progress_in,
-    remarked,
     user_message,
+    with_fields,
 )
 from crewlet.agents.conversation.memory.kept import MAX_BYTES, kept_of
 from crewlet.agents.conversation.memory.log_state import (
@@ -89,16 +87,18 @@ def expiry(state: LogState, now: datetime, retention: timedelta) -> Replaced | N
     if (start := state.start) is None or state.end is not None or not state.event_ids:
         return None
     since = min(now - retention, start.at)
-    dates = (mark_of(one).said_at for one in state.messages)
+    dates = (metadata_of(one).said_at for one in state.messages)
     ends = [count for count, at in enumerate(dates, 1) if at and at < since]
     if not ends:
         return None
     old = state.messages[: max(state.turn_index, *ends)]
     kept = kept_of(said_in(old), MAX_BYTES, since)
     own = old[state.turn_index :]
-    if any(mark_of(one).kind == "summary" for one in own):  # it has expired with its oldest text
-        mark = Mark(kind="summary", progress=progress_in(own), said_at=start.at)
-        kept.insert(0, user_message(f"{NO_SUMMARY}\n{writes_text(state.writes.values())}", mark))
+    if any(
+        metadata_of(one).kind == "summary" for one in own
+    ):  # it has expired with its oldest text
+        meta = Metadata(kind="summary", progress=progress_in(own), said_at=start.at)
+        kept.insert(0, user_message(f"{NO_SUMMARY}\n{writes_text(state.writes.values())}", meta))
     return Replaced(count=len(old), messages=tuple(kept))
 
 
@@ -119,8 +119,8 @@ def said_in_turn(state: LogState) -> list[Message]:
 
 def whole_since(start: Start) -> datetime:
     """The start of the first turn that still has its calls and results."""
-    marks = (mark_of(one) for one in start.previous if one["role"] == "user")
-    first = next((mark for mark in marks if not mark.alone), None)
+    metas = (metadata_of(one) for one in start.previous if one["role"] == "user")
+    first = next((meta for meta in metas if not meta.alone), None)
     if first is None:
         return start.earlier[-1].at if start.previous else start.at
     return first.said_at or start.earlier[-start.whole].at
@@ -135,14 +135,14 @@ def _parted(state: LogState, start: Start) -> tuple[list[Message], list[Message]
     older: list[Message] = []
     last: list[Message] = []
     for index, message in enumerate([*state.messages, *state.closing_messages()]):
-        mark = mark_of(message)
-        if mark.kind == "summary" and mark.said_at is None:  # a stored summary may lack its date
+        meta = metadata_of(message)
+        if meta.kind == "summary" and meta.said_at is None:  # a stored summary may lack its date
             oldest = state.earlier[0].at if state.earlier else start.at
-            older.append(remarked(message, said_at=oldest, cut=True))
-        elif index < state.turn_index or mark.said_at or mark.gap:
+            older.append(with_fields(message, said_at=oldest, cut=True))
+        elif index < state.turn_index or meta.said_at or meta.gap:
             older.append(message)
         elif message.get("tool_calls") and state.answer and message.get("content") == state.answer:
-            last.append(remarked(message, spoken=True))
+            last.append(with_fields(message, spoken=True))
         else:
             last.append(without_images(message))
     return dated(older, start.at), dated(last, start.at)
@@ -150,7 +150,7 @@ def _parted(state: LogState, start: Start) -> tuple[list[Message], list[Message]
 
 def _lasting(messages: Iterable[Message]) -> list[Message]:
     """Leave out the messages that the node writes anew for each turn."""
-    return [one for one in messages if not mark_of(one).renewed]
+    return [one for one in messages if not metadata_of(one).renewed]
 
 
 def _stays_whole(state: LogState, start: Start, now: datetime) -> bool:
@@ -159,16 +159,16 @@ def _stays_whole(state: LogState, start: Start, now: datetime) -> bool:
         return False
     since = whole_since(start)
     turns = sum(one.at >= since for one in start.earlier)
-    whole = [one for one in start.previous if not mark_of(one).alone]
+    whole = [one for one in start.previous if not metadata_of(one).alone]
     return turns < WHOLE_TURNS and len(str(whole)) <= WHOLE_CHARS
 
 
 def _is_current(messages: Sequence[Message], since: datetime) -> bool:
     """Whether no message has expired and, if one was shortened, a notice says so."""
-    marks = list(map(mark_of, messages))
-    if any(mark.said_at and mark.said_at < since for mark in marks):
+    metas = list(map(metadata_of, messages))
+    if any(meta.said_at and meta.said_at < since for meta in metas):
         return False
-    return any(mark.gap for mark in marks) or not any(mark.cut for mark in marks)
+    return any(meta.gap for meta in metas) or not any(meta.cut for meta in metas)
 
 
 def _summaries(
@@ -194,7 +194,7 @@ def _summary(state: LogState, start: Start) -> TurnSummary:
         at=start.at,
         turn_id=state.turn_id,
         event_ids=tuple(state.event_ids),
-        received=shortened("\n\n".join(state.mail), SUMMARY_CHARS),
+        received=shortened("\n\n".join(state.inputs), SUMMARY_CHARS),
         writes=tuple(
             replace(write, result=shortened(write.result, SUMMARY_CHARS))
             for write in state.writes.values()
@@ -220,7 +220,7 @@ def _without_texts(turn: TurnSummary, *, is_expired: bool) -> TurnSummary:
 
 def _writes(turns: Sequence[TurnSummary], kept: Sequence[Message]) -> list[Message]:
     """List the writing calls of these turns, except those that `kept` has as successful calls."""
-    told = "\n".join(one["content"] for one in kept if mark_of(one).own)
+    told = "\n".join(one["content"] for one in kept if metadata_of(one).own)
     parts = []
     for turn in turns:
         untold = (
@@ -232,5 +232,5 @@ def _writes(turns: Sequence[TurnSummary], kept: Sequence[Message]) -> list[Messa
             parts.append(f"# Turn of {turn.at:%Y-%m-%d %H:%M} UTC\n{text}")
     if not parts:
         return []
-    mark = Mark(said_at=turns[0].at, own=True, alone=True, renewed=True)
-    return [user_message("\n\n".join([EARLIER, *parts]), mark)]
+    meta = Metadata(said_at=turns[0].at, own=True, alone=True, renewed=True)
+    return [user_message("\n\n".join([EARLIER, *parts]), meta)]

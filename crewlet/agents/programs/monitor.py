@@ -1,7 +1,7 @@
 """Serves a running agent program, such as Claude Code, and follows its output until it ends.
 
-The node then *attends* the program: it serves its gateway and tools. A later node can take over a
-program that has outlived the node that started it.
+The node serves the program's gateway and tools. A later node can take over a program that has
+outlived the node that started it.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from actors.fleet.lease import Fenced
 from actors.tasks import Tasks
 from crewlet.agents.builtin_tools import A2A_ASK
 from crewlet.agents.calls.session import AgentSession
-from crewlet.agents.conversation.memory.history import Mark, user_message
+from crewlet.agents.conversation.memory.history import Metadata, user_message
 from crewlet.agents.conversation.rows import Output
 from crewlet.agents.gateway.closed_doors import note_missing_paths
 from crewlet.agents.gateway.exchange import Exchange
@@ -59,8 +59,8 @@ NO_LOG: Final = "the conversation log is unavailable"
 log = structlog.get_logger(__name__)
 
 
-class Attendance:
-    """Attends one start of a program.
+class ProgramMonitor:
+    """Monitors one start of a program.
 
     It is also the program's `ServedTools`. It passes each call to the turn's tools, writes it into
     the transcript, and adds people's unread notes to the result.
@@ -162,7 +162,7 @@ class Attendance:
             await stack.enter_async_context(gateway.listening(folder.path / runner.NODE))
             yield
 
-    async def attend(self, stop: asyncio.Future[None] | None = None) -> bool:
+    async def follow(self, stop: asyncio.Future[None] | None = None) -> bool:
         """Wait for the program's end. Returns False if its runner had ended already.
 
         The program is stopped when `stop` is done or, without it, when the turn is asked to stop.
@@ -203,7 +203,7 @@ class Attendance:
             await tasks.stop()
 
     async def _stay(self, attached: RunnerConnection) -> None:
-        """Record that this node attends the run, and leave the run when the node stops."""
+        """Record that this node monitors the run, and leave the run when the node stops."""
         await self._run.note(pid=attached.pid, awaited_until=None)
         await self._run.leave_at_stop()
 
@@ -257,7 +257,7 @@ class Attendance:
         if text:
             try:
                 await self.output.catch_up()  # so that the transcript keeps its order
-                await self._log.append(user_message(text, Mark(kind="note")))
+                await self._log.append(user_message(text, Metadata(kind="note")))
             except Fenced, StoreUnavailable:
                 await self._run.hand_over(NO_LOG)
         return text

@@ -1,8 +1,9 @@
 """Names the folders of a seat's programs, so that no two conversations share one.
 
-A *place* is the seat's handle, or `HANDLE~DIGEST` for one conversation or branch. A home always
-has the latter, because a program can read all sessions in its home. A run's folder has it only if
-the seat works in several conversations at once; otherwise each run must end the one before it.
+A folder's name is the seat's handle, or `HANDLE~DIGEST` for one conversation or branch. A home
+always has the latter, because a program can read all sessions in its home. A run's folder has it
+only if the seat works in several conversations at once; otherwise each run must end the one before
+it.
 """
 
 import hashlib
@@ -17,7 +18,7 @@ from crewlet.turns.context import adopted_by, conversation_in
 from crewlet.turns.contract.turn import Turn
 
 HOMES: Final = "programs"
-"""The folder in the data folder that holds a home folder for each place and program."""
+"""The folder in the data folder that holds a home folder for each conversation and program."""
 
 WORK: Final = "work"
 """The folder in a home in which a program without a checkout runs.
@@ -26,9 +27,9 @@ A home that has it belongs to a conversation, and outlasts any checkout.
 """
 
 
-def place_of(turn: Turn) -> str:
-    """The place of the turn's run."""
-    return place_for(turn.seat.handle, conversation_in(turn) if _is_one_of_several(turn) else "")
+def run_folder_name(turn: Turn) -> str:
+    """The name of the folder of the turn's run."""
+    return folder_name(turn.seat.handle, conversation_in(turn) if _is_one_of_several(turn) else "")
 
 
 def own_branch(turn: Turn) -> str:
@@ -44,26 +45,26 @@ def own_branch(turn: Turn) -> str:
 
 def home_of(turn: Turn, program: str, conversation: str) -> Path:
     """Return the home of the turn's program, below HOMES. `conversation` names the turn's log."""
-    place = place_for(turn.seat.handle, own_branch(turn) or conversation or turn.turn_id)
+    name = folder_name(turn.seat.handle, own_branch(turn) or conversation or turn.turn_id)
     # A run that is kept out of the checkout must not find the files of one that has worked there.
     is_kept_out = open_workspace(turn) is not None and checkout_for_program(turn) is None
-    return Path(place, f"{program}-outside" if is_kept_out else program)
+    return Path(name, f"{program}-outside" if is_kept_out else program)
 
 
-def place_for(handle: str, scope: str) -> str:
+def folder_name(handle: str, scope: str) -> str:
     if not scope:
         return handle
     return f"{handle}~{hashlib.sha256(scope.encode(errors='replace')).hexdigest()[:10]}"
 
 
-def seat_at(place: str) -> str:
-    return place.partition("~")[0]
+def seat_at(name: str) -> str:
+    return name.partition("~")[0]
 
 
 def has_runner(root: Path, handle: str) -> bool:
-    """Whether a program of the seat may be at work in any of its places."""
-    places = (handle, *(path.name for path in (root / RUNS).glob(f"{handle}~*")))
-    return any(RunFolder(root, place).has_runner() for place in places)
+    """Whether a program of the seat may be at work in any of its folders."""
+    names = (handle, *(path.name for path in (root / RUNS).glob(f"{handle}~*")))
+    return any(RunFolder(root, name).has_runner() for name in names)
 
 
 def _is_one_of_several(turn: Turn) -> bool:
@@ -72,7 +73,7 @@ def _is_one_of_several(turn: Turn) -> bool:
     An adopted run keeps its folders, even if `max_concurrent` has changed since its start.
     """
     if (run := adopted_by(turn)) is not None and run.process is not None:
-        return bool(run.process.place)
+        return bool(run.process.folder)
     agents = agents_of(turn)
     seat = None if agents is None else agents.company().seat(turn.seat.handle)
     return seat is not None and seat.max_concurrent > 1 and bool(conversation_in(turn))
