@@ -31,7 +31,7 @@ from benchmarks.report import Report
 from crewlet.agents.conversation.rows import End, Events, Row, Said, Start
 from crewlet.agents.conversation.transcripts.listing import logs_page
 from crewlet.agents.conversation.transcripts.service import Transcripts
-from crewlet.agents.conversation.transcripts.transcript import Keeping, Transcript, key_of
+from crewlet.agents.conversation.transcripts.transcript import LogStorage, Transcript, key_of
 from crewlet.broker.coordination.archive import TRANSCRIPTS
 from crewlet.broker.coordination.store import FOLLOWERS, LEDGER
 from crewlet.broker.factory import EmbeddedBroker
@@ -176,7 +176,7 @@ async def _segment(chance: random.Random) -> bytes:
         rows.append(Said(message={"role": "tool", "tool_call_id": call["id"], "content": text()}))
     rows += [Said(message={"role": "assistant", "content": (answer := text())}), End(answer=answer)]
     store = MemoryStore(MemoryBuckets(), lambda: True)
-    keeping = Keeping(store, SystemClock(), timedelta(days=30))
+    keeping = LogStorage(store, SystemClock(), timedelta(days=30))
     log = Transcript(keeping, "dev", "github:acme/app#1")
     await log.append(*rows)
     await log.pack()

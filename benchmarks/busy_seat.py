@@ -40,7 +40,7 @@ async def _measure(report: Report, model: _Model, folder: Path) -> None:
     from crewlet import Node
     from crewlet.company import parse_company
     from crewlet.features.work.tracker import arguments, operations
-    from crewlet.framework.domains.parts import Access
+    from crewlet.framework.domains.parts import LogAccess
     from crewlet.storage.statelog.envelope import OPERATOR, Author
 
     url = f"http://127.0.0.1:{model.server_port}/v1"
@@ -52,7 +52,7 @@ async def _measure(report: Report, model: _Model, folder: Path) -> None:
     node.on_answer(lambda seat, answer: answers.put_nowait(answer))
     async with node, asyncio.timeout(120):
         by = Author(name="ada", role=OPERATOR)
-        access = Access(service=node.state_logs, company=node.company, by=by)
+        access = LogAccess(service=node.state_logs, company=node.company, by=by)
         await operations.create(access, arguments.Create(title="Warm up", assignee="dev"))
         await answers.get()
         began = time.perf_counter()

@@ -23,7 +23,7 @@ from crewlet.features.knowledge.pages.hooks import PageHooks
 from crewlet.features.knowledge.pages.operations import create
 from crewlet.features.knowledge.pages.questions import SEARCH
 from crewlet.features.knowledge.prefetch.feature import HEADING as PAGES_HEADING
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 
 FIRST_MESSAGE: Final = "first message"
@@ -64,7 +64,7 @@ async def fill(node: Node, rng: Random, scale: float) -> list[str]:
         new = Version(state="active", text=text, source="person", at=node.clock.now(), by="ada")
         await lessons.change("dev", f"rule-{number}", new.written_to, "ada")
     service, hooks = node.parts.state_logs, [node.parts.features.get(PageHooks)]
-    access = Access(service=service, company=node.company, by=ADA, provided=hooks)
+    access = LogAccess(service=service, company=node.company, by=ADA, provided=hooks)
     for number in range(int(SKILLS * scale)):
         head = f"---\nname: s{number}\ndescription: {words(rng, 40)}\n---\n"
         await create(

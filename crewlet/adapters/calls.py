@@ -18,8 +18,7 @@ from crewlet.agents.conversation.rows import METADATA
 from crewlet.turns.contract.step import step_scope
 
 ANSWERS: Final = "answers"
-"""A metadata key of the message that ends a call inside a step. It maps the call's id to its
-answer."""
+"""The metadata key that maps the id of a call inside a step to its answer."""
 
 SECOND_AGENT: Final = (
     "another agent has already answered this turn: call each one inside a `turn.step` of its own"

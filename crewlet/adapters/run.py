@@ -20,8 +20,9 @@ from crewlet.adapters.meter import Meter
 from crewlet.agents import prompt
 from crewlet.agents.builtin_tools import definition_of
 from crewlet.agents.calls.briefing import Briefing, keep_system, keep_tools
+from crewlet.agents.calls.execution import STORED_RESULT_CHARS
 from crewlet.agents.calls.long_results import READ_MORE
-from crewlet.agents.calls.session import STORED_RESULT_CHARS, AgentSession, remarks_on
+from crewlet.agents.calls.session import AgentSession, remarks_on
 from crewlet.agents.conversation.memory.history import hint, request_messages
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened, tool_message
 from crewlet.agents.conversation.memory.situation import news

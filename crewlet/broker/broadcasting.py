@@ -6,7 +6,7 @@ from actors.delivery import Mailbox
 
 
 @runtime_checkable
-class Broadcasting(Protocol):
+class SupportsBroadcast(Protocol):
     """A broker on which a node can skip a message that only its own group would read."""
 
     @property

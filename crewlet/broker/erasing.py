@@ -11,7 +11,7 @@ from crewlet.broker.coordination.store import Bucket, Entry
 
 
 @runtime_checkable
-class Erasing(Protocol):
+class SupportsErasure(Protocol):
     """A broker that can erase. After a BrokerError, any of these calls may be repeated."""
 
     def events_after(self, position: int) -> AsyncIterator[Sequence[tuple[int, bytes]]]:

@@ -33,7 +33,7 @@ class Replication(Struct, frozen=True, kw_only=True):
 
 
 @runtime_checkable
-class Replicated(Protocol):
+class SupportsReplication(Protocol):
     """A broker that can keep a stream on several servers."""
 
     async def replication(self) -> Replication:

@@ -6,7 +6,7 @@ from typing import Protocol, runtime_checkable
 
 
 @runtime_checkable
-class Retaining(Protocol):
+class RetainsEvents(Protocol):
     """A broker from which the event store can be refilled."""
 
     def retained(self, pattern: str, since: datetime) -> AsyncIterator[Sequence[bytes]]:

@@ -1,7 +1,7 @@
 """`Eraser`: how a feature removes what it has stored of a conversation that a person erases.
 
 The `Scope` that each method gets has the conversation's name, and the ids of its messages, turns
-and questions (its *parts*).
+and questions.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence

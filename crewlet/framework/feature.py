@@ -17,7 +17,7 @@ from actors.fleet.singleton import AGAIN_S
 from actors.machines.placement import Demand
 from actors.ports import Clock
 from crewlet.agents.ports import Approver, BudgetService, CallCheck
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.agents.services import AgentServices
 from crewlet.agents.tools.caller import Scope
 from crewlet.agents.trust.threads import ReadThread
@@ -112,7 +112,7 @@ class Parts:
     tools: tuple[ToolSource, ...] = ()
     threads: tuple[ReadThread, ...] = ()
     """Each reads the earlier messages of some conversations."""
-    briefing: tuple[Callable[[Turn], Awaitable[Told | str]], ...] = ()
+    briefing: tuple[Callable[[Turn], Awaitable[FeatureBriefing | str]], ...] = ()
     """What a model reads before its task. A plain text is data; '' for none."""
     call_checks: tuple[CallCheck, ...] = ()
     """Asked before a tool call is approved or begun."""

@@ -26,7 +26,7 @@ MAX_WAITING: Final = 1000
 log = structlog.get_logger(__name__)
 
 
-class Retrying:
+class BackgroundRetrier:
     """Retries actions of one kind. `what` names that kind in the log."""
 
     def __init__(self, what: str, closers: AsyncExitStack) -> None:

@@ -21,7 +21,7 @@ from actors.tasks import cancel_and_wait
 from crewlet import topics
 from crewlet.broker.coordination.store import CLAIMS
 from crewlet.broker.coordination.table import TEXT, StoreTable
-from crewlet.broker.retained import Retaining
+from crewlet.broker.retained import RetainsEvents
 from crewlet.events import types
 
 ROUTED: Final = StoreTable(CLAIMS, "{delivery}", TEXT, erasure="no_text", backup="first")
@@ -56,7 +56,9 @@ class RecentDeliveries:
     new session therefore first reads the recent `inbound_delivery` events.
     """
 
-    def __init__(self, broker: Retaining, leases: LeaseCache, clock: Clock, node_id: str) -> None:
+    def __init__(
+        self, broker: RetainsEvents, leases: LeaseCache, clock: Clock, node_id: str
+    ) -> None:
         self._broker = broker
         self._leases = leases
         self._clock = clock

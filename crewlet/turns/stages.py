@@ -26,7 +26,7 @@ from crewlet.events.ids import derived_id
 from crewlet.inbound.acts import act_of
 from crewlet.turns.guard_events import trigger_skipped
 from crewlet.turns.hooks import Outbox
-from crewlet.turns.ledger.store import Ledger, Worked, message_key, resumed_key
+from crewlet.turns.ledger.store import Ledger, LedgerRow, message_key, resumed_key
 from crewlet.turns.messages.coalesce import Trigger, coalesce
 from crewlet.turns.messages.constituent import whatever_of
 from crewlet.turns.pending import HoldControl, PendingTurn
@@ -268,7 +268,7 @@ class SkipCompleted:
         return None
 
     async def _record_skip(
-        self, handle: str, message: ReceivedMessage, row: Worked, reason: str
+        self, handle: str, message: ReceivedMessage, row: LedgerRow, reason: str
     ) -> None:
         skip = trigger_skipped(
             event_of(message),

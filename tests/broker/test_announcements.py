@@ -52,14 +52,14 @@ class Scene:
 
     def drop_announcement(self, handle: str) -> list[NatsMessage]:
         """Lose the seat's announcement on its way from the present announcer."""
-        route, dropped = self.announcer.route, []
-        deliver = route.deliver
+        subscriber, dropped = self.announcer.subscriber, []
+        deliver = subscriber.deliver
 
         def lossy(message: NatsMessage) -> None:
             lost = receipts.is_receipt(message.reply) and message.subject == box(handle).topic
             (dropped.append if lost else deliver)(message)
 
-        route.deliver = lossy
+        subscriber.deliver = lossy
         return dropped
 
 
@@ -127,7 +127,7 @@ def test_a_silent_announcer_is_replaced(
     async def play() -> None:
         async with scene_on(real) as scene:
             await scene.park("silent")
-            scene.announcer.route.deliver = lambda message: None
+            scene.announcer.subscriber.deliver = lambda message: None
             await scene.publish("silent")
             await scene.all_arrive()
 
@@ -236,8 +236,8 @@ def test_an_expired_pull_is_sent_again(
         async with scene_on(real) as scene:
             await scene.park("expired")
             announcer, statuses = scene.announcer, []
-            deliver = announcer.route.deliver
-            announcer.route.deliver = lambda one: (statuses.append(one.headers), deliver(one))
+            deliver = announcer.subscriber.deliver
+            announcer.subscriber.deliver = lambda one: (statuses.append(one.headers), deliver(one))
             await until(lambda: sum(one.get("Status") == "408" for one in statuses) >= 2)
             await scene.publish("expired")
             await scene.all_arrive()

@@ -10,7 +10,7 @@ from actors.machines.mailbox_order import MailboxOrder
 from actors.system import run_virtual
 from crewlet import topics
 from crewlet.broker.jetstream.seats.listing import peek_seat
-from crewlet.broker.jetstream.wire.api import Stored
+from crewlet.broker.jetstream.wire.api import StreamMessage
 from crewlet.broker.subjects import mailbox_of
 
 STORED = range(2, 202, 2)
@@ -18,7 +18,7 @@ STORED = range(2, 202, 2)
 
 async def next_stored(stream, question):
     found = [one for one in STORED if one >= question["seq"]]
-    return Stored("", found[0], datetime.now(UTC), b"", {}) if found else None
+    return StreamMessage("", found[0], datetime.now(UTC), b"", {}) if found else None
 
 
 @pytest.mark.certifies(3008)

@@ -11,7 +11,7 @@ from crewlet.broker import JetStreamBroker
 from crewlet.broker.coordination.store import LEASES, LEDGER, Conflict
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.rewind import KnownMessages, is_lost
-from crewlet.broker.jetstream.wire.api import STREAM_MISSING, ApiError, Stored
+from crewlet.broker.jetstream.wire.api import STREAM_MISSING, ApiError, StreamMessage
 from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.errors import StoreUnavailable
 from tests.broker.real import started
@@ -26,7 +26,7 @@ class Stream:
 
     def __init__(self, messages, last, reported=None):
         self._messages = [
-            Stored("", seq, datetime.fromtimestamp(second, UTC), b"", {ID_HEADER: id})
+            StreamMessage("", seq, datetime.fromtimestamp(second, UTC), b"", {ID_HEADER: id})
             for seq, (second, id) in messages.items()
         ]
         self._last = last

@@ -144,11 +144,11 @@ def test_a_follower_doubts_instead_of_skipping_a_lost_delivery(then_more, tmp_pa
         async with connected(tmp_path) as client:
             log = await created(client)
             listener = await log.follow()
-            route, lost = listener.follower._route, []
-            deliver, route.deliver = route.deliver, lost.append
+            subscriber, lost = listener.follower._subscriber, []
+            deliver, subscriber.deliver = subscriber.deliver, lost.append
             await log.add("a")
             await until(lambda: any(message.data for message in lost))
-            route.deliver = deliver
+            subscriber.deliver = deliver
             if then_more:
                 await log.add("a")
             await listener.until(doubts=1)

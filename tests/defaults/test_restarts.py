@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from crewlet import Node
-from crewlet.agents.calls import session
+from crewlet.agents.calls import execution
 from crewlet.broker.server import files
 from crewlet.company import load_company
 from crewlet.errors import StoreUnavailable
@@ -65,7 +65,7 @@ def test_turns_that_are_cut_after_a_write_do_not_repeat_it(folder, monkeypatch):
         assert sorted(titles) == ["By dev", "By lead"]
 
     cuts = ["after_write_called", "after_write_recorded"]
-    monkeypatch.setattr(session, "reached", reached)
+    monkeypatch.setattr(execution, "reached", reached)
     played(story, folder, ScriptedModel(file_once))
 
 

@@ -3,14 +3,14 @@
 import os
 import subprocess
 
-from crewlet.agents.processes.run import Ended
+from crewlet.agents.processes.run import ProcessResult
 
 INIT = "git init -qb main --template=; git config user.name Ada; git config user.email a@b.invalid"
 
 
 def ended(code=0, said="", *, errors="", dropped=0):
     messages = tuple(errors.splitlines())
-    return Ended(
+    return ProcessResult(
         code=code, stdout=said.encode(), dropped=dropped, tail=b"", stderr=errors, messages=messages
     )
 

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from crewlet.agents.ports import Amount, Quote, Reservation, Unfinished
+from crewlet.agents.ports import Amount, Quote, Reservation, UnfinishedRequest
 from crewlet.company import parse_company
 from crewlet.company.sections.budget import Budget, Limit
 from crewlet.errors import StoreUnavailable, TooExpensive
@@ -32,7 +32,7 @@ from tests.features.spending.spending import COMPANY, FaultyStore, turn_of
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START, Bench
 
-UNFINISHED = Unfinished(Round(input_tokens=1), 1, 0.0)
+UNFINISHED = UnfinishedRequest(Round(input_tokens=1), 1, 0.0)
 SECOND = timedelta(seconds=1)
 
 

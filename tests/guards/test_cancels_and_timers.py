@@ -29,7 +29,7 @@ from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, TimerRows, key_of
 from crewlet.turns.inquiries.rules import Inquiry, Question
 from crewlet.turns.inquiries.store import InquiryStore
-from crewlet.turns.ledger.store import Ledger, Result, Worked
+from crewlet.turns.ledger.store import Ledger, LedgerRow, Result
 from crewlet.turns.messages.cancelled import has_cancelled, note_cancelled
 from crewlet.turns.pending import PendingTurn, SeatHandler
 from crewlet.turns.runs.publication import MERGE
@@ -275,7 +275,7 @@ async def test_the_progress_of_a_turn_outranks_that_of_a_wait(progress):
 
 @pytest.mark.parametrize(("work", "verdict"), [("", ""), ("pushed 1 commit", "passed")])
 def test_the_status_of_a_finished_task_has_its_work_and_verdict(work, verdict):
-    worked = Worked("t1", A, "n1", START, Result("ack", "Done.", work=work, verdict=verdict))
+    worked = LedgerRow("t1", A, "n1", START, Result("ack", "Done.", work=work, verdict=verdict))
     status = status_of("dev", "a", Facts(worked=worked))
     assert (status.state, status.work, status.verdict) == ("done", work, verdict)
 

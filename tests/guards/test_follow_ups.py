@@ -6,11 +6,11 @@ from unittest.mock import AsyncMock
 import pytest
 
 from crewlet import Abandon, Nak, Suspend
-from crewlet.agents.programs.program_turn import ProgramTurn, Reported
+from crewlet.agents.programs.program_turn import ProgramResult, ProgramTurn
 from crewlet.turn import Ack
 from tests.guards.virtual import virtual
 
-REPORTED = Reported(report=None, session="the new session")
+REPORTED = ProgramResult(report=None, session="the new session")
 
 
 @pytest.mark.parametrize(

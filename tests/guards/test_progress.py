@@ -6,7 +6,7 @@ import pytest
 from crewlet.events import types
 from crewlet.node.tasks.progress import TaskTracker, final_row
 from crewlet.node.tasks.rows import TaskRow
-from crewlet.turns.ledger.store import Result, Worked
+from crewlet.turns.ledger.store import LedgerRow, Result
 from tests.guards.test_inquiries import event
 from tests.inbound.inbound_bench import START
 
@@ -21,7 +21,7 @@ def from_inquiry(result):
 
 
 def from_row(result):
-    return final_row(TaskRow("dev"), Worked("t2", "task", "", START, result=Result(**result)))
+    return final_row(TaskRow("dev"), LedgerRow("t2", "task", "", START, result=Result(**result)))
 
 
 @pytest.mark.parametrize("read", [from_event, from_inquiry, from_row])

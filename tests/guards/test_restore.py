@@ -106,7 +106,7 @@ class Server:
             for name, one in self.streams.items()
         }
 
-    def route(self, subject, answer):
+    def add_subscriber(self, subject, answer):
         self.routes.append(subject)
         return subject
 

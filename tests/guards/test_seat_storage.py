@@ -18,13 +18,13 @@ from crewlet import topics
 from crewlet.broker.jetstream.batch_write import EXPECT
 from crewlet.broker.jetstream.dead_letters import DeadLetters
 from crewlet.broker.jetstream.seats import stream as seat_stream
-from crewlet.broker.jetstream.seats.attempt_rows import Settled
+from crewlet.broker.jetstream.seats.attempt_rows import SettledRanges
 from crewlet.broker.jetstream.wire.api import (
     MEETS_ANOTHER,
     STREAM_MISSING,
     WRONG_SEQUENCE,
     ApiError,
-    Stored,
+    StreamMessage,
 )
 from crewlet.broker.jetstream.wire.silences import Silences
 from tests.guards.virtual import virtual
@@ -49,7 +49,7 @@ class Server:
     def put(self, subject=DEV.topic, body=b"", headers=None):
         self.last += 1
         self.now += timedelta(seconds=1)
-        self.stored[self.last] = Stored(subject, self.last, self.now, body, headers or {})
+        self.stored[self.last] = StreamMessage(subject, self.last, self.now, body, headers or {})
 
     def lose(self, writes):
         for _ in range(writes):
@@ -161,7 +161,7 @@ async def client(server, copies=None):
 
 
 def has_settled(stream, first, last, at):
-    stream.rows.load.return_value = (), Settled(((first, last),), at)
+    stream.rows.load.return_value = (), SettledRanges(((first, last),), at)
 
 
 @pytest.mark.parametrize(

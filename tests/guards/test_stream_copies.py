@@ -71,7 +71,7 @@ class Server:
     def new_inbox(self):
         return "inbox"
 
-    def route(self, subject, hear):
+    def add_subscriber(self, subject, hear):
         self.hear = hear
         self.is_cut = False
         return SimpleNamespace(subject=subject)

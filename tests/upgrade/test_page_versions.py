@@ -8,7 +8,7 @@ import apsw
 import pytest
 
 from crewlet.features.knowledge.pages import versions
-from crewlet.storage.statelog.schema import Reading
+from crewlet.storage.statelog.schema import ReadTables
 from tests.released.checkout import RELEASE_WITH_AGENTS, checkout, environment
 
 APPENDS = 120
@@ -50,7 +50,7 @@ while not one.step(db):
 
 
 def texts(path):
-    tables = Reading(apsw.Connection(str(path)))
+    tables = ReadTables(apsw.Connection(str(path)))
     try:
         found = tables.all("SELECT page, text_version FROM revision ORDER BY version")
         return [versions.read(tables, *row) for row in found]

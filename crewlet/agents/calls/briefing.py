@@ -153,7 +153,7 @@ def _continues_task(turn: Turn) -> bool:
 async def _situation(turn: Turn, agents: AgentServices, now: datetime) -> dict[str, str]:
     """Return the texts that change between turns, by topic: the briefing notes and the time."""
     texts = [await text_for(turn) for text_for in agents.briefing]
-    told = [prompt.Told(data=one) if isinstance(one, str) else one for one in texts]
+    told = [prompt.FeatureBriefing(data=one) if isinstance(one, str) else one for one in texts]
     notes = "\n\n".join(filter(None, map(str, told)))
     return {
         NOTES: notes and f"{NOTES_HEADING}\n{notes}",

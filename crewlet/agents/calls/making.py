@@ -16,7 +16,7 @@ from msgspec import Struct
 from crewlet.agents.builtin_tools import A2A_ASK, ASK_PERSON, REPLY, Ask, Reply, misfit
 from crewlet.agents.calls.briefing import Briefing
 from crewlet.agents.calls.long_results import READ_MORE
-from crewlet.agents.calls.session import UNKNOWN, AgentSession
+from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory.history import metadata_of, rounds_in
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened, tool_message
 from crewlet.agents.limits import Progress
@@ -231,8 +231,10 @@ def repeated_call(messages: Sequence[Json]) -> tuple[Call, int] | None:
     if not messages or messages[-1]["role"] != "tool":
         return None
     *earlier, latest = rounds_in(messages)
+    results = takewhile(lambda one: one["role"] == "tool", reversed(messages))
+    interrupted = {one["tool_call_id"] for one in results if metadata_of(one).interrupted}
     for call, result in latest:
-        if result == UNKNOWN:  # the node was interrupted, and the model must check, not give up
+        if call.id in interrupted:  # the model must check its effect, and not give up
             continue
         with_same_result = ([one for one, text in made if text == result] for made in earlier)
         count = 1 + sum(any(_are_equal(call, one) for one in calls) for calls in with_same_result)

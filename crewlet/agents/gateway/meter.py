@@ -17,7 +17,7 @@ from crewlet.agents.models import payment
 from crewlet.agents.models.model import REASONING_OUTPUT_TOKENS
 from crewlet.agents.models.parts import RequestSizes
 from crewlet.agents.models.prices import PriceList, price_list_of
-from crewlet.agents.ports import Quote, Reservation, Unfinished
+from crewlet.agents.ports import Quote, Reservation, UnfinishedRequest
 from crewlet.agents.services import agents_of, budgets_for
 from crewlet.company.hosts import is_local
 from crewlet.company.model_names import is_paid
@@ -120,7 +120,7 @@ class Meter:
         self.refusal: BudgetExhausted | None = None
         self._is_detached = is_detached
         # What `hold_money` has reserved, and the basis of an estimate if no usage is reported.
-        self._held: tuple[Reservation, Unfinished] | None = None
+        self._held: tuple[Reservation, UnfinishedRequest] | None = None
         self._began = time.monotonic()
         self.budgets = budgets_for(turn)
         self.phase = phase
@@ -260,7 +260,7 @@ class Meter:
         rate = prices.most_usd(0, 1) or 0.0
         sent = Round(model=model[:200], cost_usd=0.0, started_at=self.phase.now())
         sent = structs.replace(sent, guessed=prices.is_guess)
-        unfinished = Unfinished(sent, payment.MAX_COUNT, rate)
+        unfinished = UnfinishedRequest(sent, payment.MAX_COUNT, rate)
         held = await self.budgets.reserve(
             self._turn,
             tokens=0,

@@ -11,7 +11,7 @@ from crewlet.agents.processes.process import TERM_GRACE_S, ChildProcess
 from crewlet.agents.processes.stderr import LineSplitter
 
 
-class Ended(Struct, frozen=True, kw_only=True):
+class ProcessResult(Struct, frozen=True, kw_only=True):
     """How a process has ended, and what was kept of its output.
 
     - `code` is its exit code, or None if it was stopped or ran out of time.
@@ -68,7 +68,7 @@ async def run_process(
     stdin: bytes = b"",
     stop: asyncio.Future[None] | None = None,
     started: KeptChild | None = None,
-) -> Ended:
+) -> ProcessResult:
     """Run `argv` in `folder`, until it exits, `timeout_s` has passed or `stop` is done.
 
     The first `head` and the last `tail` bytes of its standard output are kept. Its process group
@@ -93,7 +93,7 @@ async def run_process(
         await child.finish()
     finally:
         child.close()
-    return Ended(
+    return ProcessResult(
         code=child.exit_code if exited else None,
         stdout=bytes(child.stdout),
         dropped=child.dropped,

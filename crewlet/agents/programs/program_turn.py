@@ -29,7 +29,7 @@ from crewlet.agents.programs.access import checkout_for_program
 from crewlet.agents.programs.changes import head_of, record_changes
 from crewlet.agents.programs.failures import FIX_PROBE, outcome_for_error, refusal_in
 from crewlet.agents.programs.instructions import repository_instructions
-from crewlet.agents.programs.launcher import Launcher, NoResult, Reported, Result
+from crewlet.agents.programs.launcher import Launcher, NoResult, ProgramResult, Result
 from crewlet.agents.programs.sessions import NOTE, ProgramSession, noted, resumable
 from crewlet.agents.programs.start import Stage, Start
 from crewlet.agents.programs.turn_run import Left, TurnRun
@@ -124,10 +124,10 @@ class ProgramTurn:
             result = await self._work(session, phase, start)
             await _keep_out_refused(session, result)
             self.was_rejected = (
-                isinstance(result, Reported) and refusal_in(result.report) == "rejected"
+                isinstance(result, ProgramResult) and refusal_in(result.report) == "rejected"
             )
             outcome = self._outcome(result)
-            program_session = result.session if isinstance(result, Reported) else None
+            program_session = result.session if isinstance(result, ProgramResult) else None
         else:
             adopting = partial(self._launcher.adopt, start, phase)
             outcome, program_session = await self._tell(session, phase, start.stage, adopting)
@@ -200,7 +200,7 @@ class ProgramTurn:
             session.start_over()
             text, stage = await self._opening(session, None, writes, decided)
             result = await self._saved(session, await launcher.run(text, stage, phase))
-            if isinstance(result, Reported) and result.progress == "unanswered":
+            if isinstance(result, ProgramResult) and result.progress == "unanswered":
                 await session.log.set_note(NOTE, stage.note)  # no session has replaced it
         if not self._unexplained(result):
             return result
@@ -253,8 +253,7 @@ class ProgramTurn:
         )
 
     async def _standing_texts(self, briefing: Briefing) -> dict[str, str]:
-        """Return the lasting instructions by topic. A session gets each once, and after each
-        change."""
+        """Return the lasting instructions by topic. A session gets each version once."""
         launcher = self._launcher
         workspace = checkout_for_program(self._turn)
         role = prompt.role_text(
@@ -281,7 +280,7 @@ class ProgramTurn:
 
         If the model never answered the prompt, the earlier session stays.
         """
-        if not isinstance(result, Reported):
+        if not isinstance(result, ProgramResult):
             return result
         if result.progress == "unanswered":
             earlier = noted(session.log.note(NOTE))
@@ -296,10 +295,10 @@ class ProgramTurn:
 
     def _unexplained(self, result: Result) -> str:
         """Return the reason of a failure whose cause is not known, or '' for any other result."""
-        if isinstance(result, Reported) and (result.report.at_limit or result.report.gave_up):
+        if isinstance(result, ProgramResult) and (result.report.at_limit or result.report.gave_up):
             return ""
         outcome = self._outcome(result)
-        failed = isinstance(result, Reported | NoResult) and isinstance(outcome, Nak)
+        failed = isinstance(result, ProgramResult | NoResult) and isinstance(outcome, Nak)
         return redacted(getattr(outcome, "reason", "")) if failed else ""
 
     async def _probe(self, session: AgentSession, phase: Phase) -> Outcome | None:
@@ -347,7 +346,7 @@ class ProgramTurn:
             later = self._outcome(result)
         except BudgetExhausted:
             return earlier, None
-        if isinstance(later, Ack) and isinstance(result, Reported):
+        if isinstance(later, Ack) and isinstance(result, ProgramResult):
             return (later if later.answer else earlier), result.session
         return (later if isinstance(later, Suspend) else earlier), None
 
@@ -359,26 +358,26 @@ class ProgramTurn:
         """
         if words := state_of(self._turn).safety_stop:
             return Abandon(words)
-        at_limit = isinstance(result, Reported) and result.report.at_limit
+        at_limit = isinstance(result, ProgramResult) and result.report.at_limit
         state_of(self._turn).guard = "max_iter" if at_limit else None
         if (overriding := self._tools.outcome()) is not None:
             return overriding
         match result:
             case NoResult(reason):
                 return nak(reason)
-            case Reported(refusal=BudgetExhausted() as refusal):
+            case ProgramResult(refusal=BudgetExhausted() as refusal):
                 raise refusal
-            case Reported(report) if report.error:
+            case ProgramResult(report) if report.error:
                 launcher = self._launcher
                 return outcome_of(outcome_for_error(launcher.spec.name, launcher.preset, report))
-            case Reported(report):
+            case ProgramResult(report):
                 return answered(redacted(prompt.answer_in(report.answer)))
         return result
 
 
 async def _keep_out_refused(session: AgentSession, result: Result) -> None:
     """Keep a text that the vendor has refused out of later turns, which it would fail too."""
-    if not isinstance(result, Reported) or not (refusal := refusal_in(result.report)):
+    if not isinstance(result, ProgramResult) or not (refusal := refusal_in(result.report)):
         return
     # If the program had begun to work, the vendor's filter had already accepted the input. So it is
     # not known which text the filter has declined.

@@ -88,7 +88,7 @@ class Origin(Struct, frozen=True, kw_only=True):
     """Whether a turn's own git pushes straight into a repository on this machine."""
 
 
-class Fetched(Struct, frozen=True, kw_only=True):
+class FetchedRefs(Struct, frozen=True, kw_only=True):
     """The repository before a turn: the bare clone's `refs`, and which of them matter.
 
     `pull_ref` is the head of the conversation's pull request. It is checked out only if
@@ -154,7 +154,7 @@ class Checkout:
         self.has_base = False
         """Whether the last `create` or `update` left the checkout with all commits of the base."""
 
-    async def create(self, fetched: Fetched) -> list[str]:
+    async def create(self, fetched: FetchedRefs) -> list[str]:
         """Make the checkout, and return notes for its turn.
 
         It is built under another name and then renamed, so a crash leaves no half-made checkout.
@@ -179,7 +179,7 @@ class Checkout:
         self._made_at = new._made_at
         return notes
 
-    async def update(self, fetched: Fetched) -> list[str]:
+    async def update(self, fetched: FetchedRefs) -> list[str]:
         """Follow the repository as far as that loses no work. Return what the turn must know."""
         self._base = fetched.base
         tree = await self._sanitized()
@@ -197,7 +197,7 @@ class Checkout:
         return await self._follow(fetched, seen)
 
     async def _follow(
-        self, fetched: Fetched, seen: str = "", *, is_empty: bool = False
+        self, fetched: FetchedRefs, seen: str = "", *, is_empty: bool = False
     ) -> list[str]:
         """Bring the checkout up to date with the remote, and return notes for the agent.
 
@@ -248,7 +248,7 @@ class Checkout:
         await self._fill_submodules(tree)
         return notes + list(self.unfilled.values())
 
-    def _merged_work(self, fetched: Fetched) -> MergedWork | None:
+    def _merged_work(self, fetched: FetchedRefs) -> MergedWork | None:
         base = fetched.refs.get(HEADS + fetched.base)
         if fetched.merged is None or base is None:
             return None
@@ -625,7 +625,7 @@ class Checkout:
             ends = {line for file in files if file.exists() for line in file.read_bytes().split()}
             (tree.git_dir / "shallow").write_bytes(b"".join(end + b"\n" for end in sorted(ends)))
 
-    async def _upstream(self, fetched: Fetched) -> Upstream:
+    async def _upstream(self, fetched: FetchedRefs) -> Upstream:
         """Describe the commits that the checkout may follow: base, branch and pull request."""
         known = fetched.refs
         branch = self.origin.branch
@@ -646,7 +646,7 @@ class Checkout:
             start=fetched.start,
         )
 
-    async def _is_merged(self, pushed: str, base: str, fetched: Fetched) -> bool:
+    async def _is_merged(self, pushed: str, base: str, fetched: FetchedRefs) -> bool:
         if work := self._merged_work(fetched):
             return not await work.later_commits(pushed)
         return await self._contains(base, pushed)
@@ -736,7 +736,7 @@ class Checkout:
         return commit == later or await self._tree.succeeds(*ancestor)
 
 
-def _lent(fetched: Fetched, upstream: Upstream) -> dict[str, str]:
+def _lent(fetched: FetchedRefs, upstream: Upstream) -> dict[str, str]:
     """The refs of the bare clone, named as in a checkout."""
     lent = {name: one for name, one in fetched.refs.items() if name.startswith(TAGS)}
     for name, commit in fetched.refs.items():

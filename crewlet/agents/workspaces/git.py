@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from crewlet.agents.processes.environment import absolute_path, child_environment
-from crewlet.agents.processes.run import Ended, run_process
+from crewlet.agents.processes.run import ProcessResult, run_process
 from crewlet.common import network
 from crewlet.common.redaction import redacted, redacted_for_storage
 from crewlet.errors import SeatBlocked
@@ -116,7 +116,7 @@ async def run_git(
     settings: Sequence[str] = (),
     personal: bool = False,
     also_good: Sequence[int] = (),
-) -> Ended:
+) -> ProcessResult:
     """Like `git`, but return the exact output, and the messages. `also_good` are exit codes."""
     if shutil.which("git") is None:
         raise SeatBlocked("a workspace needs git", fix="install git on this node")

@@ -30,7 +30,7 @@ from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.header_reader import SIZE, HeaderReader
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.stream_reader import History
-from crewlet.broker.jetstream.wire.api import Api, ApiError, Stored, timestamp
+from crewlet.broker.jetstream.wire.api import Api, ApiError, StreamMessage, timestamp
 from crewlet.broker.port import DeadLetter
 
 TOPIC: Final = "Crewlet-Topic"
@@ -115,7 +115,7 @@ class DeadLetters:
         heads = [await self._head(one) for one in reversed(stored[-limit:])]
         return [head for head in heads if head is not None]
 
-    async def _head(self, stored: Stored) -> LetterHead | None:
+    async def _head(self, stored: StreamMessage) -> LetterHead | None:
         letter = _letter(stored)
         if letter is None:
             return None
@@ -182,7 +182,7 @@ def _is_id(id: str) -> bool:
     return id.isascii() and id.isdigit() and 0 < int(id) < 2**63
 
 
-def _letter(stored: Stored) -> DeadLetter | None:
+def _letter(stored: StreamMessage) -> DeadLetter | None:
     """The dead letter; None for a message that crewlet did not store."""
     headers = stored.headers
     if TOPIC not in headers or GROUP not in headers:

@@ -18,7 +18,7 @@ from crewlet.broker.jetstream.wire.api import (
     STREAM_MISSING,
     Api,
     ApiError,
-    Stored,
+    StreamMessage,
     as_port_errors,
     timestamp,
 )
@@ -67,7 +67,7 @@ async def rows_between(
 
 async def _messages_between(
     api: Api, stream: str, pattern: str, after: int, last: int
-) -> AsyncIterator[list[Stored]]:
+) -> AsyncIterator[list[StreamMessage]]:
     """Yield pages of all matches above `after` and up to `last`. They may go beyond it.
 
     A consumer may read from a replica that is behind, so the leader says whether more follow.
@@ -90,7 +90,7 @@ async def _messages_between(
 
 async def _consumed(
     api: Api, stream: str, pattern: str, after: int, last: int
-) -> AsyncIterator[list[Stored]]:
+) -> AsyncIterator[list[StreamMessage]]:
     """Yield the next matches without a gap. It may end early. The server deletes an idle one."""
     name = f"rows_{secrets.token_hex(8)}"
     config = consumer_of(name, pattern, after + 1) | {"headers_only": False}
@@ -105,9 +105,9 @@ async def _consumed(
         await api.call(f"CONSUMER.DELETE.{stream}.{name}")
 
 
-async def _page(api: Api, consumer: str, count: int) -> list[Stored]:
+async def _page(api: Api, consumer: str, count: int) -> list[StreamMessage]:
     """Return the deliveries that directly follow the first `count`."""
-    page: list[Stored] = []
+    page: list[StreamMessage] = []
     done = asyncio.Event()
 
     def take(message: NatsMessage) -> None:
@@ -116,7 +116,9 @@ async def _page(api: Api, consumer: str, count: int) -> list[Stored]:
             done.set()
             return
         at = receipts.stored_at(message.reply)
-        page.append(Stored(message.subject, receipt.sequence, at, message.data, message.headers))
+        page.append(
+            StreamMessage(message.subject, receipt.sequence, at, message.data, message.headers)
+        )
         if len(page) == PAGE:
             done.set()
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from crewlet.broker.jetstream import receipts
-from crewlet.broker.jetstream.wire.api import WAIT_S, Api, ApiError, Stored
+from crewlet.broker.jetstream.wire.api import WAIT_S, Api, ApiError, StreamMessage
 from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
 
@@ -32,7 +32,7 @@ class HeaderReader:
         self._api = api
         self._reading = asyncio.Lock()
 
-    async def read(self, stream: str, pattern: str, start: int) -> list[Stored]:
+    async def read(self, stream: str, pattern: str, start: int) -> list[StreamMessage]:
         """Return the messages whose subject fits `pattern`, from the sequence number `start` on.
 
         The oldest is first, and their bodies are empty. Raises as `Api` does.
@@ -41,7 +41,7 @@ class HeaderReader:
         request = {"stream_name": stream, "config": consumer_of(name, pattern, start)}
         async with self._reading:
             info = await self._api.call(f"CONSUMER.CREATE.{stream}.{name}.{pattern}", request)
-            found: list[Stored] = []
+            found: list[StreamMessage] = []
             # Messages that are stored meanwhile must not keep the read going.
             while len(found) < info["num_pending"]:
                 found += (page := await self._page(stream, name))
@@ -51,7 +51,7 @@ class HeaderReader:
                 await self._api.call(f"CONSUMER.DELETE.{stream}.{name}")
         return found
 
-    async def _page(self, stream: str, name: str) -> list[Stored]:
+    async def _page(self, stream: str, name: str) -> list[StreamMessage]:
         connection = self._api.connection
         arrived: asyncio.Queue[NatsMessage] = asyncio.Queue()
         inbox = connection.new_inbox()
@@ -65,22 +65,22 @@ class HeaderReader:
             connection.drop(subscription)
 
 
-async def _collect(arrived: asyncio.Queue[NatsMessage], stream: str) -> list[Stored]:
+async def _collect(arrived: asyncio.Queue[NatsMessage], stream: str) -> list[StreamMessage]:
     """Return one page. Raises Unavailable if a part of it is missing."""
-    page: list[Stored] = []
+    page: list[StreamMessage] = []
     with contextlib.suppress(TimeoutError):
         while len(page) < PAGE:
             async with asyncio.timeout(WAIT_S):
                 message = await arrived.get()
             if message.headers.get("Status") in ("404", "408"):  # no further message is stored
                 return page
-            # A delivery's reply subject, its *receipt*, has its sequence numbers. `turn` is that of
+            # A delivery's reply subject has its sequence numbers. `turn` is that of
             # the consumer, counted from 1, so a gap means that a message was lost.
             receipt = receipts.read(message.reply)
             if receipt is None or (receipt.turn - 1) % PAGE != len(page):
                 break
             at = receipts.stored_at(message.reply)
-            page.append(Stored(message.subject, receipt.sequence, at, b"", message.headers))
+            page.append(StreamMessage(message.subject, receipt.sequence, at, b"", message.headers))
     if len(page) < PAGE:
         raise NoAnswer(f"a read of {stream} was interrupted or not answered in time")
     return page

@@ -78,7 +78,7 @@ class DurablePublisher:
             raise
 
     def broadcast(self, topic: str, body: bytes) -> None:
-        """See `crewlet.broker.broadcasting.Broadcasting`."""
+        """See `crewlet.broker.broadcasting.SupportsBroadcast`."""
         if self._api.connection.connected:
             with suppress(NotLive, Unavailable):
                 self._broadcasts.send(topic, body)

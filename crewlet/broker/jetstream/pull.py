@@ -429,7 +429,7 @@ class Pull:
         if subscriber is None:
             return
         try:
-            complete = await self._connection.unroute(subscriber, BARRIER_S)
+            complete = await self._connection.unsubscribe(subscriber, BARRIER_S)
         except NotLive, Unavailable:
             self._connection.drop(subscriber)
             complete = False

@@ -23,7 +23,7 @@ from crewlet.broker.jetstream.wire.api import (
     WAIT_S,
     Api,
     ApiError,
-    Stored,
+    StreamMessage,
     timestamp,
 )
 from crewlet.broker.jetstream.wire.connection import NatsConnection
@@ -53,21 +53,21 @@ class History:
         self._connection = connection
         self._api = api
 
-    async def last(self, stream: str, pattern: str, most: int) -> Sequence[Stored]:
+    async def last(self, stream: str, pattern: str, most: int) -> Sequence[StreamMessage]:
         """The newest `most` (MOST at the most) messages that match, oldest first."""
         most = min(most, MOST)
         end = await self.end(stream, pattern)
         if end is None or most <= 0:
             return []
         start = await self._start(stream, pattern, most, end)
-        found: deque[Stored] = deque(maxlen=most)
+        found: deque[StreamMessage] = deque(maxlen=most)
         async for page in self._pages(stream, pattern, start, end, min(PAGE, most), PAGE_BYTES):
             found += page
         return list(found)
 
     async def since(
         self, stream: str, pattern: str, at: int | datetime
-    ) -> AsyncGenerator[list[Stored]]:
+    ) -> AsyncGenerator[list[StreamMessage]]:
         """Pages of the matches from a sequence or a time until now, oldest first."""
         end = await self.end(stream, pattern)
         if end is None:
@@ -92,7 +92,7 @@ class History:
 
     async def _pages(
         self, stream: str, pattern: str, start: int | datetime, end: int, most: int, max_bytes: int
-    ) -> AsyncIterator[list[Stored]]:
+    ) -> AsyncIterator[list[StreamMessage]]:
         """The matches from `start` to `end`. The last page may go beyond it."""
         while True:
             page, _ = await self.page(stream, pattern, start, most, max_bytes=max_bytes)
@@ -138,12 +138,12 @@ class History:
         most: int,
         wait_s: float = WAIT_S,
         max_bytes: int = PAGE_BYTES,
-    ) -> tuple[list[Stored], int]:
+    ) -> tuple[list[StreamMessage], int]:
         """Return up to `most` matching messages from `start` on, and how many match after them.
 
         Raises Unavailable if the read is interrupted, or takes longer than `wait_s`.
         """
-        page: list[Stored] = []
+        page: list[StreamMessage] = []
         loop = asyncio.get_running_loop()
         done: asyncio.Future[int] = loop.create_future()
 
@@ -190,8 +190,8 @@ def _left(code: str, headers: Mapping[str, str]) -> int:
     return 0 if code == "404" else -1
 
 
-def _stored(body: bytes, headers: Mapping[str, str]) -> Stored:
-    return Stored(
+def _stored(body: bytes, headers: Mapping[str, str]) -> StreamMessage:
+    return StreamMessage(
         subject=headers["Nats-Subject"],
         sequence=int(headers["Nats-Sequence"]),
         at=timestamp(headers["Nats-Time-Stamp"]),
@@ -283,12 +283,12 @@ async def stuck(api: Api, mailbox: Mailbox, info: Mapping[str, Any]) -> Sequence
     return found
 
 
-async def _next(api: Api, mailbox: Mailbox, sequence: int) -> Stored | None:
+async def _next(api: Api, mailbox: Mailbox, sequence: int) -> StreamMessage | None:
     question = {"seq": sequence, "next_by_subj": mailbox.topic}
     return await api.message(names.stream_for(mailbox), question)
 
 
-def _delivery(mailbox: Mailbox, message: Stored, turn: int) -> Delivery:
+def _delivery(mailbox: Mailbox, message: StreamMessage, turn: int) -> Delivery:
     """Return a stored message as a delivery that can be settled.
 
     Its receipt, the ack subject, is made up. That works, because the server reads only the

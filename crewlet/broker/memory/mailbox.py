@@ -37,7 +37,7 @@ _TICK_S: Final = 1e-6
 """A timer may fire early by the clock's resolution."""
 
 
-class Mail(Struct, frozen=True):
+class MailboxMessage(Struct, frozen=True):
     """A stored message."""
 
     position: int
@@ -54,7 +54,7 @@ def _never() -> bool:
 class UnsettledMessage:
     """A message that was delivered at least once and is not settled for good."""
 
-    mail: Mail
+    mail: MailboxMessage
     count: int = 0
     due: float | None = None
     """When it is redelivered without a verdict; None while it is queued or stuck."""
@@ -104,7 +104,7 @@ class MemoryMailbox:
         """What the owner of a leased mailbox recorded last."""
         self.fence_epoch = 0
         """The epoch of the owner that may record attempts."""
-        self._fresh: deque[Mail] = deque()  # not delivered yet
+        self._fresh: deque[MailboxMessage] = deque()  # not delivered yet
         self._again: deque[int] = deque()  # the redelivery queue, as positions
         self._held: dict[int, UnsettledMessage] = {}  # delivered and not settled, by position
         self._waiters: deque[Waiter] = deque()
@@ -121,7 +121,7 @@ class MemoryMailbox:
         """Number of stored messages, handed out or not."""
         return len(self._held) + len(self._fresh)
 
-    def stored(self, after: int, most: int) -> list[Mail]:
+    def stored(self, after: int, most: int) -> list[MailboxMessage]:
         """The first stored messages above `after`, for the owner of a leased mailbox."""
         held = sorted((one.mail for one in self._held.values()), key=lambda mail: mail.position)
         return list(islice((one for one in chain(held, self._fresh) if one.position > after), most))
@@ -141,13 +141,13 @@ class MemoryMailbox:
         recorded = {one.position for one in self.attempts}
         return recorded.intersection(one.position for one in self._fresh) if recorded else recorded
 
-    def put(self, mail: Mail) -> None:
+    def put(self, mail: MailboxMessage) -> None:
         """Append a message and serve the waiting fetches."""
         self._fresh.append(mail)
         self.last_position = mail.position
         self.serve()
 
-    def put_back(self, mail: Mail) -> None:
+    def put_back(self, mail: MailboxMessage) -> None:
         """Undo the removal of a message."""
         self._fresh = deque(sorted((*self._fresh, mail), key=lambda one: one.position))
 

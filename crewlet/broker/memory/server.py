@@ -12,7 +12,7 @@ from crewlet import topics
 from crewlet.broker.memory.blobs import StoredBlobs
 from crewlet.broker.memory.broadcast import MemoryBroadcasts
 from crewlet.broker.memory.log import HISTORY, MemoryLog, RetainedMessage
-from crewlet.broker.memory.mailbox import Mail, MemoryMailbox
+from crewlet.broker.memory.mailbox import MailboxMessage, MemoryMailbox
 from crewlet.broker.memory.requests import MemoryRequestReply
 from crewlet.broker.memory.state_logs import MemoryLogs
 from crewlet.broker.memory.store import MemoryBuckets
@@ -159,7 +159,7 @@ class MemoryServer:
         if known is not None:
             return Receipt(known, duplicate=True)
         position = namespace.append(topic, message_id, body, _loop_now())
-        mail = Mail(position, message_id, body, self._now())
+        mail = MailboxMessage(position, message_id, body, self._now())
         for box in self._mailboxes.get(topic, {}).values():
             box.put(mail)
         for listener in self.listeners:

@@ -13,7 +13,7 @@ from actors.delivery import Mailbox
 from actors.machines.retry_policy import Backoff
 from actors.ports import PUBLISH_S, BrokerError, Clock, NotLive, Receipt, TooLarge, Unavailable
 from crewlet import topics
-from crewlet.broker.broadcasting import Broadcasting
+from crewlet.broker.broadcasting import SupportsBroadcast
 from crewlet.broker.port import CompanyBroker, Subscription
 from crewlet.broker.subjects import matches
 from crewlet.errors import CorruptEvent, CrewletError, PublishUnknown
@@ -50,7 +50,7 @@ class Publisher:
 
     def __init__(self, broker: CompanyBroker, *, node_id: str, clock: Clock) -> None:
         self._broker = broker
-        self._broadcasting = broker if isinstance(broker, Broadcasting) else None
+        self._broadcasting = broker if isinstance(broker, SupportsBroadcast) else None
         self._node_id = node_id
         self._clock = clock
         self._made_at = clock.now()

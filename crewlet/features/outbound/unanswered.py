@@ -24,7 +24,7 @@ from crewlet.features.outbound.answer_destination import answer_destination
 from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.poster import Poster
 from crewlet.framework.feature import Host
-from crewlet.framework.retrying import Retrying
+from crewlet.framework.retrying import BackgroundRetrier
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import Nak, Turn
 from crewlet.turns.ending import Ending, bare_turn
@@ -59,7 +59,7 @@ class UnansweredNotices:
         self._host = host
         self._store = host.store
         self._poster = poster
-        self._retrying = Retrying("failure-notice", host.closers)
+        self._retrying = BackgroundRetrier("failure-notice", host.closers)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

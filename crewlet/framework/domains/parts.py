@@ -1,7 +1,7 @@
 """The types with which a domain, such as the tracker, declares its verbs and its tools.
 
-A domain is one kind of data on a state log. `Access` is what its functions get, to read and write
-that log for one caller.
+A domain is one kind of data on a state log. `LogAccess` is what its functions get, to read and
+write that log for one caller.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -24,7 +24,7 @@ BODY_BYTES: Final = 1024 * 1024
 
 
 @dataclass(frozen=True, kw_only=True)
-class Access:
+class LogAccess:
     """The state logs for one call of one caller. Without `op_id` each write gets a new one."""
 
     service: StateLogService
@@ -62,7 +62,7 @@ class Access:
         return await self.service.write(command, args, by=self.by, op_id=self.op_id)
 
 
-type Run = Callable[[Access, Any], Awaitable[Answer[Any] | Written]]
+type Run = Callable[[LogAccess, Any], Awaitable[Answer[Any] | Written]]
 
 
 def read_verb(
@@ -77,7 +77,7 @@ def read_verb(
 def write_verb(about: str, route: str, command: Command[Any], **options: Any) -> Operation[Run]:
     """A verb that passes its arguments to a command."""
 
-    async def run(access: Access, args: Any) -> Written:
+    async def run(access: LogAccess, args: Any) -> Written:
         return await access.write(command, args)
 
     return Operation(command.args, run, route=route, about=about, **options)
@@ -120,7 +120,7 @@ class DomainParts:
     domain: Domain
     verbs: Mapping[str, Operation[Run]] = field(default_factory=dict)
     tools: tuple[DomainTool, ...] = ()
-    declare: Callable[[Access], Awaitable[None]] | None = None
+    declare: Callable[[LogAccess], Awaitable[None]] | None = None
 
     def __post_init__(self) -> None:
         for name, verb in self.verbs.items():

@@ -21,7 +21,7 @@ from crewlet.framework.domains.calls import (
     refusal_of,
     take_op_id,
 )
-from crewlet.framework.domains.parts import Access, DomainTool
+from crewlet.framework.domains.parts import DomainTool, LogAccess
 from crewlet.framework.domains.placeholders import CLEAR, EXACT, with_cleared, without_placeholders
 from crewlet.framework.domains.register import Domains, StateLog
 from crewlet.framework.domains.replies import for_model, reply_of, tool_text, within_page
@@ -153,7 +153,7 @@ async def _call(
     try:
         given = with_cleared(given, tool.clears)
         op_id = take_op_id(given) if tool.writes else ""
-        access = Access(
+        access = LogAccess(
             service=service,
             company=company,
             by=by,

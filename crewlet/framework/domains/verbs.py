@@ -12,7 +12,7 @@ from msgspec import Struct, field
 
 from actors.admin import Caller, Refused
 from crewlet.framework.domains.calls import author_of, decoded, refusal_of, take_op_id
-from crewlet.framework.domains.parts import Access, Run
+from crewlet.framework.domains.parts import LogAccess, Run
 from crewlet.framework.domains.register import Domains
 from crewlet.framework.domains.replies import reply_of
 from crewlet.framework.operation import AnyOperation, Operation, Rows
@@ -63,7 +63,7 @@ async def _run(domains: Domains, writes: bool, call: DomainCall, caller: Caller)
         kind = "write" if writes else "read"
         raise Refused("unknown_verb", f"no domain has the {kind} {call.verb[:64]!r}")
     try:
-        access = Access(
+        access = LogAccess(
             service=domains.service,
             company=company,
             provided=domains.provided,

@@ -1,6 +1,6 @@
 """Erases a conversation from the broker and from each node (docs/internals/adr/0045).
 
-An erasure is a stored row, which each node watches. One node, its *leader*, does the work in the
+An erasure is a stored row, which each node watches. One node leads it, and does the work in the
 broker. If that node dies, any other takes over.
 
 | stage     | who           | does                                                             |

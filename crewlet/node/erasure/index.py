@@ -19,7 +19,7 @@ from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.store import Bucket, Entry
 from crewlet.broker.coordination.sweep import oldest_first
 from crewlet.broker.coordination.unreadable import UnreadableRow
-from crewlet.broker.erasing import Erasing, Extent, FollowsLogs
+from crewlet.broker.erasing import Extent, FollowsLogs, SupportsErasure
 from crewlet.broker.port import CompanyBroker
 from crewlet.errors import StoreUnavailable
 from crewlet.framework.erasure import ByEvents, TableIndex
@@ -51,10 +51,10 @@ class Index:
     def __init__(
         self, broker: CompanyBroker, tables: Iterable[TableIndex[Any]], folder: Path | None = None
     ) -> None:
-        assert isinstance(broker, Erasing)
+        assert isinstance(broker, SupportsErasure)
         self.tables = list(tables)
         self.read = 0
-        self._broker: Erasing = broker
+        self._broker: SupportsErasure = broker
         self._follows = broker if isinstance(broker, FollowsLogs) else None
         self._store = archive_of(broker.store)
         self._file = NameIndex(folder and folder / FILE)

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import Struct, structs
 
 from crewlet import topics
-from crewlet.broker.erasing import Erasing
+from crewlet.broker.erasing import SupportsErasure
 from crewlet.common.chores import try_each
 from crewlet.common.task_status import Kept
 from crewlet.node.erasure.host import ErasureHost, nodes_with_files
@@ -26,7 +26,7 @@ GATHER_ROUNDS: Final = 3
 """How many rounds an erasure that writes other logs again waits for those that are behind it."""
 
 
-class Led(Struct, frozen=True):
+class LoadedErasure(Struct, frozen=True):
     """An erasure with its stored parts. `is_quiet`: each node has stopped its work on them."""
 
     row: Progress
@@ -34,7 +34,7 @@ class Led(Struct, frozen=True):
     is_quiet: bool
 
 
-type _Surveyed = Sequence[tuple[Led, Survey]]
+type _Surveyed = Sequence[tuple[LoadedErasure, Survey]]
 
 
 class Leader:
@@ -59,7 +59,7 @@ class Leader:
         if not self._surveys:
             self._search = None
 
-    async def advance(self, erasures: Sequence[Led], leading: int) -> None:
+    async def advance(self, erasures: Sequence[LoadedErasure], leading: int) -> None:
         """Do the next step of these erasures. `leading` also counts those that are not ready."""
         surveyed = [(one, self._survey_of(one)) for one in erasures]
         # Parts that were searched already are searched again once all nodes have stopped.
@@ -75,7 +75,7 @@ class Leader:
             self._failed.update(one.row.key for one, _ in group if one.row.key in self._surveys)
             raise
 
-    def _survey_of(self, led: Led) -> Survey:
+    def _survey_of(self, led: LoadedErasure) -> Survey:
         """Return the search of earlier rounds, or a new one if the erasure was asked for again."""
         row = led.row
         survey = self._surveys.get(row.key)
@@ -110,12 +110,12 @@ class Leader:
             await self._erase(ready, search.find_events)
 
     @property
-    def _broker(self) -> Erasing:
+    def _broker(self) -> SupportsErasure:
         broker = self._host.tasks.broker
-        assert isinstance(broker, Erasing), "`begin` has checked it"
+        assert isinstance(broker, SupportsErasure), "`begin` has checked it"
         return broker
 
-    async def _store_found(self, led: Led, survey: Survey) -> None:
+    async def _store_found(self, led: LoadedErasure, survey: Survey) -> None:
         row, scope = led.row, survey.scope
         pages = row.pages + await self._store.store_parts(row.id, scope.parts - led.scope.parts)
         found = partial(

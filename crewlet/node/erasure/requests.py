@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import structs
 
 from actors.machines.retry_policy import Backoff
-from crewlet.broker.erasing import Erasing
+from crewlet.broker.erasing import SupportsErasure
 from crewlet.broker.queue.decode import CHAT
 from crewlet.common.task_arguments import check_conversation
 from crewlet.common.task_status import Erasure
@@ -74,7 +74,7 @@ async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> s
         row = Progress(id=new_token(), handle=handle, conversation=conversation, at=survey.scope.at)
         if stored is not None and stored.value.stage != "done":
             row = stored.value.asked_again(row.at)
-        # The ids found so far are stored in batches (*pages*), which the row then names.
+        # The ids found so far are stored in pages, which the row then names.
         pages = await ErasureStore(store).store_parts(row.id, survey.scope.parts)
         row = structs.replace(row, by=by, leader=leader, pages=row.pages + pages)
         if not row.tasks:  # a repeat keeps the counts of the earlier, fuller search
@@ -104,9 +104,9 @@ async def follow(
         await asyncio.sleep(min(next(pauses), deadline - clock.monotonic()))
 
 
-def _broker_of(host: ErasureHost) -> Erasing:
+def _broker_of(host: ErasureHost) -> SupportsErasure:
     """Return the node's broker. Raises NodeRefused if it cannot erase."""
     broker = host.tasks.broker
-    if not isinstance(broker, Erasing):
+    if not isinstance(broker, SupportsErasure):
         raise NodeRefused("this node's broker cannot delete single messages, so it erases nothing")
     return broker

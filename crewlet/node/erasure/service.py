@@ -3,16 +3,15 @@
 An erasure is a stored row (`Progress`) that all nodes watch. It goes through three stages:
 
 1. `running`: each node stops the conversation's turns, and then adds itself to the row's `quiet`.
-   One node, the *leader*, searches for more of the conversation (a `Survey`). Each find makes all
-   nodes stop their work on that too. When a search that started after they all stopped has found
-   nothing new, the leader deletes the conversation from the broker. Other conversations whose
-   logs are written again are *held* too: their turns end as usual, and none starts.
+   The leading node searches for more of the conversation (a `Survey`). Each find makes all nodes
+   stop their work on that too. When a search that started after they all stopped has found nothing
+   new, the leader deletes the conversation from the broker. Other conversations whose logs are
+   written again are paused too: their turns end as usual, and none starts.
 2. `waiting`: each node in the row's `pending` erases the conversation from its own files.
 3. `done`: the stored ids are deleted, and the row expires a day later.
 
-The ids of the conversation's messages, turns and logs are its *parts*, and a `Scope` is the set of
-them. They are stored apart from the row, in batches called *pages*, which have nothing to do with
-the knowledge base. `row.pages` names the batches, so it changes whenever more parts are found.
+The ids of the conversation's messages, turns and logs form its `Scope`. They are stored page by
+page, apart from the row. `row.pages` names those pages, so it changes whenever more is found.
 """
 
 from collections import deque
@@ -36,7 +35,7 @@ from crewlet.common.wording import argument
 from crewlet.events import Event, encode
 from crewlet.events.redaction import ERASED, without_text
 from crewlet.node.erasure.host import ErasureHost
-from crewlet.node.erasure.leader import Leader, Led
+from crewlet.node.erasure.leader import Leader, LoadedErasure
 from crewlet.node.erasure.open_erasure import OpenErasure
 from crewlet.node.erasure.row import ERASURES, ROWS, ErasureStore, Progress
 from crewlet.node.erasure.set_aside import SetAside
@@ -214,15 +213,15 @@ class Erasures:
     # -- the stages ---------------------------------------------------------------------
 
     async def _advance_all(self) -> None:
-        led: list[Led] = []
+        led: list[LoadedErasure] = []
         steps = [partial(self._advance, key, led) for key in self._open]
         await try_each([*steps, partial(self._lead, led)])
 
-    async def _lead(self, led: Sequence[Led]) -> None:
+    async def _lead(self, led: Sequence[LoadedErasure]) -> None:
         running = (one.row for one in self._open.values() if one.row.stage == "running")
         await self._leader.advance(led, sum(row.leader == self._node for row in running))
 
-    async def _advance(self, key: str, led: list[Led]) -> None:
+    async def _advance(self, key: str, led: list[LoadedErasure]) -> None:
         """Do this node's next step in one erasure, or add it to `led` if that is the leader's."""
         if (erasure := self._open.get(key)) is None:
             return
@@ -247,7 +246,7 @@ class Erasures:
         if row.leader == self._node:
             are_quiet = set(alive) <= set(row.quiet)
             are_quiet = are_quiet and not await self._has_other_program(row, alive)
-            led.append(Led(row, erasure.scope, are_quiet))
+            led.append(LoadedErasure(row, erasure.scope, are_quiet))
         elif row.leader not in alive:
             await self._store.change(row, partial(structs.replace, leader=self._node))
 

@@ -31,7 +31,7 @@ from crewlet.turns.attempt import STOPPED
 from crewlet.turns.durable.rows import STEPS
 from crewlet.turns.inquiries import store as inquiries
 from crewlet.turns.inquiries.rules import Inquiry
-from crewlet.turns.ledger.store import WORKED, Result, Worked, ledger_key, resumed_key
+from crewlet.turns.ledger.store import WORKED, LedgerRow, Result, ledger_key, resumed_key
 from crewlet.turns.messages.cancelled import note_cancelled
 from crewlet.turns.notes.saved import NOTES
 from crewlet.turns.outages.provider_health import ProviderHealth
@@ -173,7 +173,7 @@ class TurnEraser(Eraser):
         await self._outages.erase(scope.turns)
 
 
-def _without_root(row: Worked | None) -> Worked | None:
+def _without_root(row: LedgerRow | None) -> LedgerRow | None:
     return structs.replace(row, root="") if row and row.root else None
 
 

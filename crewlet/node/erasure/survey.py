@@ -4,7 +4,7 @@ It searches the broker's events and rows, because they name all turns, even thos
 off. The `Index` says which of them to read. A *survey* is one conversation's part in a `Search`.
 
 Work for a colleague belongs to the conversation too. If Ada's chat makes the lead ask Dev, then
-Dev's turn is found as well: it names the chat as its *root*.
+Dev's turn is found as well: its `root` field names the chat.
 
 Each find is a `Part` in the erasure's `Scope`: a kind, a seat's handle and an id. A message has the
 kind `open` if it was unfinished when it was found.
@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 
 from crewlet import topics
 from crewlet.broker.dead_letter_reads import letters_after
-from crewlet.broker.erasing import Erasing
+from crewlet.broker.erasing import SupportsErasure
 from crewlet.broker.port import DeadLetter
 from crewlet.common.task_status import Kept
 from crewlet.common.wording import counted
@@ -216,7 +216,7 @@ class Survey:
 class Search:
     """Reads what all surveys need once, however many there are. It raises as `Survey` does."""
 
-    def __init__(self, host: ErasureHost, broker: Erasing) -> None:
+    def __init__(self, host: ErasureHost, broker: SupportsErasure) -> None:
         self._host = host
         self._broker = broker
         self._index = host.indexer.index()

@@ -22,7 +22,7 @@ from crewlet.storage.event_store.scope import Scope
 from crewlet.turns.attempt import STOPPED
 from crewlet.turns.context import event_of_log
 from crewlet.turns.durable.rows import STEPS, StepRow, for_each
-from crewlet.turns.ledger.store import TAKEN, WORKED, Worked, ledger_key, message_of, resumed_key
+from crewlet.turns.ledger.store import TAKEN, WORKED, LedgerRow, ledger_key, message_of, resumed_key
 
 NO_MESSAGE: Final = "message:"
 """A ledger id with this start is a vendor's name for a message, and not an event's id."""
@@ -95,7 +95,7 @@ class WorkRows:
 
     # -- the ledger ---------------------------------------------------------------------
 
-    async def _names_in_ledger(self, row: Row[Worked]) -> Iterable[str | ByEvents]:
+    async def _names_in_ledger(self, row: Row[LedgerRow]) -> Iterable[str | ByEvents]:
         worked = row.value
         if worked.root is not None:
             return [worked.root.partition("/")[2]]
@@ -107,7 +107,7 @@ class WorkRows:
         row = await WORKED.get(self._store, key)
         return None if row is None else await self._of_worked(key, row)
 
-    async def _of_worked(self, key: str, row: Worked) -> Work | None:
+    async def _of_worked(self, key: str, row: LedgerRow) -> Work | None:
         if row.event_id.startswith(NO_MESSAGE):
             return None
         work = Work(_handle_in(key), message_of(row.event_id), row.turn_id, row.root)
@@ -179,7 +179,7 @@ def _names_of(work: Work | None) -> list[str | ByEvents]:
     return [ByEvents(work.message) if work.root is None else work.root.partition("/")[2]]
 
 
-def _has_text(row: Worked) -> bool:
+def _has_text(row: LedgerRow) -> bool:
     result = row.result
     has_reason = result and result.reason and result.outcome != STOPPED and result != TAKEN
     return bool(has_reason or (result and result.answer))

@@ -29,7 +29,7 @@ class HolderLink:
         )
         self._broker = broker
         self._subject = subject_of(node_id)
-        self._server = HolderServer(service.managed, service.clock)
+        self._server = HolderServer(service.replica_of, service.clock)
         self._served: Subscription | None = None
         serve = Chore("holder", self._serve, AGAIN_S, is_once=True)
         self._task = service.chores.create_task(serve) if service.has_data else None

@@ -11,7 +11,7 @@ from typing import Final
 from actors.fleet.lease import Lease
 from actors.fleet.spec import LEAVING, facts_of
 from actors.system import VirtualTime
-from crewlet.broker.retained import Retaining
+from crewlet.broker.retained import RetainsEvents
 from crewlet.common.chores import Chore
 from crewlet.node.core import NodeCore
 from crewlet.storage.event_store.copies import FOLDER as FOLDER
@@ -43,7 +43,7 @@ def open_record(core: NodeCore, closers: AsyncExitStack) -> EventStore:
     if stream.cluster is not None and stream.cluster.leaf_port:
         take_custody(core, store, closers)
     core.queue.add_recorder(store.add)
-    if data is not None and isinstance(core.broker, Retaining):
+    if data is not None and isinstance(core.broker, RetainsEvents):
         refill = Refill(store, core.broker, core.node_id)
         core.queue.on_unconfirmed(refill.look_for)
         core.chores.start(Chore("refill", refill.run, None, is_endless=True), closers)

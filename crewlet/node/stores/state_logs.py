@@ -17,7 +17,7 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.broker.settings import StreamSettings
 from crewlet.company import Company
 from crewlet.errors import ConfigError
-from crewlet.framework.domains.parts import Access, DomainParts
+from crewlet.framework.domains.parts import DomainParts, LogAccess
 from crewlet.framework.domains.register import Domains, StateLog, storage_fault
 from crewlet.framework.domains.tools import SeatTools
 from crewlet.framework.domains.verbs import state_verbs
@@ -141,7 +141,7 @@ class StateLogRunner:
         logged.
         """
         by = Author(name=self._node_id, role=SYSTEM)
-        access = Access(service=self.service, company=company, by=by)
+        access = LogAccess(service=self.service, company=company, by=by)
         waiting = [one.declare for one in used if one.declare]
         while waiting:
             declare = waiting.pop(0)

@@ -26,7 +26,7 @@ from crewlet.node.core import NodeCore
 from crewlet.node.tasks.progress import WATCHED, Progress, TaskTracker, final_row, ids_in
 from crewlet.node.tasks.rows import TaskRow, TaskRows
 from crewlet.turns.inquiries.store import InquiryStore
-from crewlet.turns.ledger.store import Ledger, Worked, message_of
+from crewlet.turns.ledger.store import Ledger, LedgerRow, message_of
 from crewlet.turns.messages.cancelled import SAME_TASK
 from crewlet.turns.turn_events import inquiry_state
 
@@ -85,7 +85,7 @@ class Waiter:
         """Whether it listened before the send, and that send stored a new task."""
         self.lacks_progress = False
         """Whether the task is suspended, and the last read has left out what it waits for."""
-        self.worked: Worked | None = None
+        self.worked: LedgerRow | None = None
         """The ledger's row of a named task, if this node has written or read it."""
         self.hearing: Hearing = None
         """The node's `Hearing` at this waiter's last read. None makes it read in the next round."""
@@ -249,7 +249,7 @@ class Answers:
                     for id in (row.turn_id, *waiter.tracker.messages):
                         self._index(waiter, id)
 
-    def _hear_result(self, row: Worked) -> None:
+    def _hear_result(self, row: LedgerRow) -> None:
         """Give a result that this node has written to the ledger to the task's waiters."""
         for waiter in self._waiters.get(message_of(row.event_id), ()):
             waiter.worked = row

@@ -23,7 +23,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
 from crewlet.node.tasks.open_work import messages_in
 from crewlet.node.tasks.rows import TaskRows
-from crewlet.turns.ledger.store import Ledger, Worked, ledger_key, message_key
+from crewlet.turns.ledger.store import Ledger, LedgerRow, ledger_key, message_key
 from crewlet.turns.messages.constituent import whatever_of
 
 AT_ONCE: Final = 16
@@ -233,6 +233,6 @@ def _blocking_keys(letter: DeadLetter, event: Event | None) -> list[tuple[str, s
     return [(handle, key) for key in keys if key]
 
 
-def _describe(row: Worked) -> str:
+def _describe(row: LedgerRow) -> str:
     at = f"{row.completed_at:%Y-%m-%d %H:%M:%S} UTC"
     return f"turn {row.turn_id} on {row.node} completed it at {at}"

@@ -13,7 +13,7 @@ from crewlet.events import Event, types
 from crewlet.events.bodies import RunStarted
 from crewlet.events.bodies.turns import InquiryState
 from crewlet.node.tasks.rows import TaskRow
-from crewlet.turns.ledger.store import Worked
+from crewlet.turns.ledger.store import LedgerRow
 
 WATCHED: Final = (
     types.RUN_STARTED,
@@ -159,7 +159,7 @@ def _inquiries_in(event: Event) -> tuple[InquiryState, ...]:
     return event.value("inquiries", tuple[InquiryState, ...], ())
 
 
-def final_row(task: TaskRow, worked: Worked | None) -> Progress | None:
+def final_row(task: TaskRow, worked: LedgerRow | None) -> Progress | None:
     """Return the last update of a task with an id, or None if the task has not ended.
 
     `worked` is the task's row in the ledger of finished turns, if it has one.

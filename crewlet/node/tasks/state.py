@@ -12,7 +12,7 @@ from crewlet.common.task_status import CHECK_FAILED, TaskStatus, Wait
 from crewlet.node.tasks.progress import final_row
 from crewlet.node.tasks.rows import TaskRow
 from crewlet.turns.attempt import FINISHED
-from crewlet.turns.ledger.store import Worked
+from crewlet.turns.ledger.store import LedgerRow
 
 NO_SUCH_TASK: Final = "the seat has no task with this id; an id is kept for seven days"
 HAS_ENDED: Final = "the task had already ended"
@@ -40,7 +40,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     """
 
     task: TaskRow | None = None
-    worked: Worked | None = None
+    worked: LedgerRow | None = None
     activity: Activity = Activity()
 
 

@@ -40,7 +40,7 @@ from crewlet.node.tasks.rows import TaskRow, TaskRows
 from crewlet.node.tasks.steps import EndedSteps
 from crewlet.node.timer_rows import TIMERS
 from crewlet.turns.inquiries.store import LINKS, InquiryStore
-from crewlet.turns.ledger.store import WORKED, Worked, message_of
+from crewlet.turns.ledger.store import WORKED, LedgerRow, message_of
 from crewlet.turns.messages.cancelled import erase_cancelled
 from crewlet.turns.runs.early import erase_unclaimed
 from crewlet.turns.settling.reflect_outbox import UNSENT, erase_unsent
@@ -198,7 +198,7 @@ class _EndedWork:
             if not await self._needs_row(entry):
                 await task_rows.ROWS.discard(self._store, task, entry.revision)
 
-    async def _needs_record(self, entry: Row[Worked]) -> bool:
+    async def _needs_record(self, entry: Row[LedgerRow]) -> bool:
         """Whether an old row of the ledger must stay. If not, its task is added to `_tasks`."""
         worked = entry.value
         message = message_of(worked.event_id)

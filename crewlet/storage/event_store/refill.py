@@ -11,7 +11,7 @@ import structlog
 from actors.machines.retry_policy import Backoff
 from actors.ports import BrokerError
 from crewlet import topics
-from crewlet.broker.retained import Retaining
+from crewlet.broker.retained import RetainsEvents
 from crewlet.broker.subjects import matches
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event
@@ -37,7 +37,7 @@ log = structlog.get_logger(__name__)
 class Refill:
     """`run` refills whenever the store asks for it, until it is cancelled."""
 
-    def __init__(self, store: EventStore, broker: Retaining, node_id: str) -> None:
+    def __init__(self, store: EventStore, broker: RetainsEvents, node_id: str) -> None:
         self._store = store
         self._broker = broker
         self._node_id = node_id

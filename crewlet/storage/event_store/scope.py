@@ -3,8 +3,9 @@
 Most stores are keyed by the ids of messages and turns, and not by conversation. So an erasure first
 collects those ids, also of the colleagues' turns on the conversation's questions.
 
-The *root* of a turn or an event is the conversation whose work it does, as `HANDLE/CONVERSATION`.
-If a chat makes one seat ask another, the second seat's turn has that chat as its root.
+The stored `root` of a turn or an event names the conversation whose work it does, as
+`HANDLE/CONVERSATION`. If a chat makes one seat ask another, the second seat's turn has that chat as
+its root.
 """
 
 import hashlib
@@ -42,7 +43,7 @@ type Kind = Literal[
 - `session` has the id of an agent program's session.
 - `lesson` has the digest of the id of a lesson that the conversation has taught.
 - `reader` has the name of another log, which has a copy of such a lesson or of an episode.
-- `piece` has the position in the broker of a log's last *piece*. A very long turn is stored in
+- `piece` has the position in the broker of a log's last piece. A very long turn is stored in
   pieces, and the broker can only delete a seat's oldest ones.
 - `moved` has the name of another log with older pieces than that. It is written again, unchanged.
 - `unreadable` has the key of a damaged log, which may have a copy.

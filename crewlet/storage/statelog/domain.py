@@ -57,7 +57,7 @@ class Rejected(CrewletError):
         self.details = details
 
 
-class Deciding(Struct, frozen=True):
+class WriteContext(Struct, frozen=True):
     """The operation for which a command decides. New ids derive from `op_id`."""
 
     op_id: str
@@ -109,7 +109,7 @@ class Wake(Struct, frozen=True, kw_only=True, omit_defaults=True):
     metadata: Mapping[str, str | tuple[str, ...]] = field(default_factory=dict)
 
 
-class Stored(Struct, frozen=True):
+class StoredRecord(Struct, frozen=True):
     """A record with its position and the broker's time, in microseconds since 1970."""
 
     record: Envelope
@@ -144,7 +144,7 @@ class Command[A: Struct]:
     name: str
     args: type[A]
     scope: Callable[[Tables, A], tuple[str, ...]]
-    decide: Callable[[Tables, A, Deciding], Draft | Unchanged]
+    decide: Callable[[Tables, A, WriteContext], Draft | Unchanged]
 
 
 @dataclass(frozen=True)
@@ -194,7 +194,7 @@ class Domain:
     version: int
     max_record_bytes: int
     schema: tuple[str, ...]
-    apply: Callable[[Tables, Stored], Applied]
+    apply: Callable[[Tables, StoredRecord], Applied]
     commands: tuple[Command[Any], ...]
     questions: tuple[Question[Any, Any], ...]
     gates: frozenset[str] = frozenset({"purge"})

@@ -136,7 +136,7 @@ class WakePage(Struct, frozen=True):
     retained_at_us: int = 0
 
 
-class Reading:
+class ReadTables:
     """`Tables` on a connection, for questions and decisions."""
 
     __slots__ = ("db",)
@@ -154,7 +154,7 @@ class Reading:
         raise RuntimeError("only a domain's apply function may write")
 
 
-class Writing(Reading):
+class WriteTables(ReadTables):
     """`Tables` for an applier."""
 
     __slots__ = ()

@@ -140,7 +140,7 @@ class StateLogService:
         managed = self._replicas.get(name)
         return None if managed is None else managed.replica
 
-    def managed(self, name: str) -> ManagedReplica | None:
+    def replica_of(self, name: str) -> ManagedReplica | None:
         """Return what holds the domain's replica across restarts; None if none runs here."""
         return self._replicas.get(name)
 
@@ -172,7 +172,7 @@ class StateLogService:
             stream=stream,
             floor=self.floors.of(stream),
             ranked=question.ranked,
-            lag_known=surface != "replication" or _knows_lag(self.managed(question.domain)),
+            lag_known=surface != "replication" or _knows_lag(self.replica_of(question.domain)),
         )
         level = str(chosen.freshness.level)
         if level == "linearizable" and (no_barrier := self.register[question.domain].no_barrier):
@@ -209,7 +209,7 @@ class StateLogService:
         A question of the surface `replication` is about this node's copy, so its refusal stands.
         """
         own_refusal: ReadRefused | None = None
-        if (managed := self.managed(question.domain)) is not None:
+        if (managed := self.replica_of(question.domain)) is not None:
             try:
                 await managed.first_attempt(START_S)
                 if managed.replica is None:
@@ -227,7 +227,7 @@ class StateLogService:
         """Write through this node's copy, or other nodes if it refuses and they may help."""
         stream = self._domain(command.domain).stream
         own_refusal: WriteRefused | None = None
-        if (managed := self.managed(command.domain)) is not None:
+        if (managed := self.replica_of(command.domain)) is not None:
             try:
                 await managed.first_attempt(START_S)
                 if managed.replica is None:
@@ -260,7 +260,7 @@ class StateLogService:
 
 
 def read_refusal_of(managed: ManagedReplica) -> ReadRefused:
-    """The refusal of every read while a managed replica has no replica."""
+    """The refusal of every read while the replica does not run."""
     codes = (code for kind, code in READ_CODES.items() if isinstance(managed.error, kind))
     return ReadRefused(
         next(codes, "behind" if managed.error is None else "stalled"), managed.reason

@@ -36,7 +36,7 @@ from crewlet.testing.simulated.environment import MemoryEnvironment, TwinOffice
 from crewlet.testing.simulated.peers import PeerBroker, Servers
 from crewlet.testing.simulated.store import LinkedStore
 from crewlet.testing.simulated.turn import Temper
-from crewlet.turns.ledger.store import Worked, ledger_key, resumed_key
+from crewlet.turns.ledger.store import LedgerRow, ledger_key, resumed_key
 from crewlet.turns.settling.reflect_outbox import UNSENT
 
 SHARE: Final = 0.3
@@ -164,5 +164,5 @@ async def _hold(runtime: SeatRuntime, desk: str) -> None:
     await runtime.brake(desk, INBOX, signals.Lift(OPERATOR))
 
 
-def _decoded(row: bytes) -> Worked:
-    return msgspec.json.decode(row, type=Worked)
+def _decoded(row: bytes) -> LedgerRow:
+    return msgspec.json.decode(row, type=LedgerRow)

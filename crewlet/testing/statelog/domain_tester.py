@@ -43,7 +43,7 @@ class DomainTester:
         self.now = now
         self.log: list[LogEntry] = []
         self.db = apsw.Connection(":memory:")
-        self.tables = schema.Reading(self.db)
+        self.tables = schema.ReadTables(self.db)
         self._operations = 0
         self._index = None if domain.corpus is None else SearchIndex(domain.corpus)
         schema.prepare(self.db, domain)

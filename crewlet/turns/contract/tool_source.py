@@ -24,7 +24,7 @@ class ToolSource(Protocol):
 
 
 @runtime_checkable
-class Previewing(Protocol):
+class SupportsPreview(Protocol):
     """An optional part of `ToolSource`, for a call whose arguments do not show all that it does."""
 
     async def preview(
@@ -34,7 +34,7 @@ class Previewing(Protocol):
 
 
 @runtime_checkable
-class Preparing(Protocol):
+class SupportsPrepare(Protocol):
     """An optional part of `ToolSource`, for a writing call that first needs something set up."""
 
     async def prepare(self, turn: Turn, name: str) -> None:
@@ -45,7 +45,7 @@ class Preparing(Protocol):
 
 
 @runtime_checkable
-class Screening(Protocol):
+class SupportsScreening(Protocol):
     """An optional part of `ToolSource`, for a tool of which only some calls need an approval."""
 
     async def needs_approval(self, turn: Turn, name: str) -> bool: ...

@@ -52,7 +52,7 @@ TAKEN: Final = Result("ack", reason="taken as the answer to a question")
 """The result of a task that needs no turn, such as a person's yes."""
 
 
-class Worked(Struct, frozen=True, omit_defaults=True):
+class LedgerRow(Struct, frozen=True, omit_defaults=True):
     """A row of the ledger: which turn handled an event, and when.
 
     - `event_id` is the event's id. It may also be a `message_key` or a `resumed_key`.
@@ -73,7 +73,11 @@ class Worked(Struct, frozen=True, omit_defaults=True):
 
 
 WORKED: Final = StoreTable(
-    LEDGER, "{handle}.{digest}", Worked, until="a week after its work has ended", erasure="redact"
+    LEDGER,
+    "{handle}.{digest}",
+    LedgerRow,
+    until="a week after its work has ended",
+    erasure="redact",
 )
 
 
@@ -83,9 +87,9 @@ class Ledger:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._keys = LedgerKeys()
-        self._listeners: list[Callable[[Worked], None]] = []
+        self._listeners: list[Callable[[LedgerRow], None]] = []
 
-    def on_result(self, listener: Callable[[Worked], None]) -> None:
+    def on_result(self, listener: Callable[[LedgerRow], None]) -> None:
         """Call the listener whenever this node, as a seat's owner, writes a row with a result."""
         self._listeners.append(listener)
 
@@ -95,7 +99,7 @@ class Ledger:
 
     async def worked(
         self, seat: str, event_ids: Sequence[str], fence: Fence | None = None
-    ) -> dict[str, Worked]:
+    ) -> dict[str, LedgerRow]:
         """The rows of the ids that a turn has handled. Empty if the store does not answer.
 
         With its `fence`, the seat's owner reads only the rows that may exist, for up to REREAD_S.
@@ -115,7 +119,7 @@ class Ledger:
                     return {}
             await asyncio.sleep(PAUSE_S)
 
-    async def _rows(self, seat: str, event_ids: Sequence[str]) -> dict[str, Worked]:
+    async def _rows(self, seat: str, event_ids: Sequence[str]) -> dict[str, LedgerRow]:
         if len(event_ids) == 1:  # common case: one read needs no task
             rows = [await self._any_row(seat, event_ids[0])]
         else:
@@ -126,7 +130,7 @@ class Ledger:
         """Whether a turn has handled the event. Unlike `worked`, raises StoreUnavailable."""
         return await self._row(seat, event_id) is not None
 
-    async def with_result(self, seat: str, event_id: str) -> Worked | None:
+    async def with_result(self, seat: str, event_id: str) -> LedgerRow | None:
         """Return the row that has a named task's result, or else the task's own row, if any.
 
         Raises StoreUnavailable.
@@ -136,15 +140,15 @@ class Ledger:
             row = await self._row(seat, resumed_key(event_id)) or row
         return await self._row(seat, row.result_in) if row and row.result_in else row
 
-    async def _row(self, seat: str, event_id: str) -> Worked | None:
+    async def _row(self, seat: str, event_id: str) -> LedgerRow | None:
         return await WORKED.get(self._store, ledger_key(seat, event_id))
 
-    async def _any_row(self, seat: str, event_id: str) -> Worked | None:
+    async def _any_row(self, seat: str, event_id: str) -> LedgerRow | None:
         """Like `_row`, but return a blank row for an unreadable one, which counts as handled."""
         try:
             return await self._row(seat, event_id)
         except UnreadableRow:
-            return Worked("", event_id, "", datetime.fromtimestamp(0, UTC))
+            return LedgerRow("", event_id, "", datetime.fromtimestamp(0, UTC))
 
     async def record(
         self,
@@ -168,7 +172,7 @@ class Ledger:
         The `result` is kept only for named tasks. `instead` overrides it for single tasks: with
         another result, or with None for a task that still waits for its own.
         """
-        rows = [Worked(turn_id, event_id, node, at, root=root) for event_id in event_ids]
+        rows = [LedgerRow(turn_id, event_id, node, at, root=root) for event_id in event_ids]
         if result is not None:
             _add_result(rows, result, instead or {})
         if fence is None:
@@ -187,7 +191,7 @@ class Ledger:
                 if keys is not None:
                     self._keys.listed(seat, fence, keys)
 
-    async def _fenced(self, seat: str, rows: Sequence[Worked], fence: Fence) -> None:
+    async def _fenced(self, seat: str, rows: Sequence[LedgerRow], fence: Fence) -> None:
         """Write the rows under the fence. If some exist already, write the rest without them."""
         left = {ledger_key(seat, row.event_id): WORKED.codec.encode(row) for row in rows}
         if all(self._keys.is_free(seat, key, fence) for key in left):
@@ -208,13 +212,13 @@ class Ledger:
                 self._tell_results(seat, rows, written=left)
                 return
 
-    def _tell_results(self, seat: str, rows: Sequence[Worked], written: Collection[str]) -> None:
+    def _tell_results(self, seat: str, rows: Sequence[LedgerRow], written: Collection[str]) -> None:
         for row in rows:
             if row.result is not None and ledger_key(seat, row.event_id) in written:
                 for listener in self._listeners:
                     listener(row)
 
-    async def _write(self, seat: str, row: Worked) -> None:
+    async def _write(self, seat: str, row: LedgerRow) -> None:
         if not await WORKED.try_write(self._store, ledger_key(seat, row.event_id), row):
             log.info("ledger_row_exists", seat=seat, event_id=row.event_id)
 
@@ -233,7 +237,9 @@ class Ledger:
                 await WORKED.discard(self._store, row.key, row.revision)
 
 
-def _add_result(rows: list[Worked], result: Result, instead: Mapping[str, Result | None]) -> None:
+def _add_result(
+    rows: list[LedgerRow], result: Result, instead: Mapping[str, Result | None]
+) -> None:
     """Put the result into the rows of named tasks, in place.
 
     An answer can have 1 MiB, so only the first row gets it, and the others point to that row.

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from crewlet.events.ids import is_named
-from crewlet.turns.ledger.store import Worked, message_of
+from crewlet.turns.ledger.store import LedgerRow, message_of
 from crewlet.turns.runs.state_machine import Run
 
 type SortKeys = dict[str, tuple[int, str] | None]
@@ -43,5 +43,5 @@ class SuspendedTasks:
         if (handle := self._seats.pop(task, None)) is not None:
             self._by_seat[handle].pop(task, None)
 
-    def on_result(self, row: Worked) -> None:
+    def on_result(self, row: LedgerRow) -> None:
         self.discard(message_of(row.event_id))

@@ -34,7 +34,7 @@ from crewlet.events.ids import derived_id
 from crewlet.events.phases import Spend
 from crewlet.turns.attempt import ABANDONED, FINISHED, Attempt, Settlement, Stopped, settlement_of
 from crewlet.turns.contract.turn import Abandon, Answered, Outcome
-from crewlet.turns.ledger.store import Worked
+from crewlet.turns.ledger.store import LedgerRow
 from crewlet.turns.services import Services
 from crewlet.turns.settling.completion import LEDGER_RETRY_S, LEDGER_TRIES
 
@@ -125,7 +125,7 @@ class ReflectOutbox:
             return None
         return _later(attempt.work.messages[0])
 
-    async def resend(self, handle: str, message: ReceivedMessage, row: Worked) -> Defer | None:
+    async def resend(self, handle: str, message: ReceivedMessage, row: LedgerRow) -> Defer | None:
         """Publish the stored event of the turn in this ledger row, if it is still unsent.
 
         Returns a deferral if that fails.
@@ -169,7 +169,7 @@ class ReflectOutbox:
         return Event.new(body.TYPE, id=id, at=services.clock.now(), trace=trace, body=body)
 
 
-async def send_unsent(store: Store, queue: Publisher, handle: str, row: Worked) -> None:
+async def send_unsent(store: Store, queue: Publisher, handle: str, row: LedgerRow) -> None:
     """Publish the stored event of the turn in this ledger row, if any. Raises StoreUnavailable."""
     key = _key(handle, _event_id(row.turn_id, row.node, row.event_id))
     event = await EVENTS.get(store, key)

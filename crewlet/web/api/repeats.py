@@ -1,7 +1,7 @@
 """Runs an API request that has an `op_id` once, and gives each repeat the first answer.
 
-An *act* is a request that changes something, such as the cancel of a task. A client that has lost
-the answer sends it again with the same `op_id`, perhaps to another node.
+A client may lose the answer to a request that changes something, such as the cancel of a task. It
+then sends the request again with the same `op_id`, perhaps to another node.
 
 A write to a state log needs this only if its answer has a secret, because the log itself recognises
 a repeated operation id.

@@ -20,7 +20,7 @@ from crewlet.common.text_files import NotText, decoded
 from crewlet.features.artifacts.files import names, operations
 from crewlet.features.artifacts.files.arguments import OfFile, ShowArtifact
 from crewlet.features.artifacts.files.hosting import Hosting
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.web.api.refusals import failure_of, status_of
 from crewlet.web.artifacts.documents import markdown_page, share_page
@@ -64,7 +64,7 @@ def policy(base: str, parent: str) -> str:
 class Listener:
     """Serves `/t/TICKET/PATH`, the page `/s/TOKEN` of a share, and its files `/s/TOKEN/PATH`."""
 
-    def __init__(self, access: Callable[[], Access], tickets: Tickets, sender: Sender) -> None:
+    def __init__(self, access: Callable[[], LogAccess], tickets: Tickets, sender: Sender) -> None:
         self._access = access
         self._tickets = tickets
         self._sender = sender

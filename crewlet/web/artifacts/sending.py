@@ -13,7 +13,7 @@ from actors.admin import Refused
 from crewlet.features.artifacts.files import contents, questions
 from crewlet.features.artifacts.files.arguments import OfFile
 from crewlet.features.artifacts.files.names import MIB
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 
 MAX_WAITING_BYTES: Final = 256 * MIB
 STALLED_S: Final = 60.0
@@ -26,7 +26,7 @@ class Sender:
     def __init__(self) -> None:
         self._waiting = 0
 
-    def file(self, access: Access, asked: OfFile, present: Present) -> ASGIApp:
+    def file(self, access: LogAccess, asked: OfFile, present: Present) -> ASGIApp:
         """Return an ASGI application that sends the file, or refuses if too much is in memory."""
 
         async def respond(scope: Scope, receive: Receive, send: Send) -> None:

@@ -20,7 +20,7 @@ from crewlet.features.artifacts.files.arguments import OfFile, ShowArtifact
 from crewlet.features.artifacts.files.feature import LOG
 from crewlet.features.artifacts.files.hosting import Hosting
 from crewlet.framework.domains.calls import decoded
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.framework.domains.verbs import refused
 from crewlet.storage.statelog.answers import Freshness, Surface
 from crewlet.storage.statelog.domain import Rejected
@@ -99,9 +99,11 @@ class ArtifactSite:
         self._hosting.files_url = ""
         await self._server.stop()
 
-    def _access(self, surface: Surface = "operator", freshness: Freshness | None = None) -> Access:
+    def _access(
+        self, surface: Surface = "operator", freshness: Freshness | None = None
+    ) -> LogAccess:
         domains = self._runner.domains
-        return Access(
+        return LogAccess(
             service=domains.service,
             company=domains.company(),
             by=Author(name="crewlet", role=SYSTEM),

@@ -117,7 +117,14 @@ def test_no_cut_opens_the_fence_in_a_note_or_leaves_it_open():
 
 def test_an_unreadable_call_is_no_answer_and_silence_is_one():
     silent = {"role": "tool", "tool_call_id": "c", "content": "", "crewlet": {"answer": ""}}
-    text = as_text([*conversation("i1:0"), answer("<call>"), hint(UNREADABLE_CALL), silent])
+    text = as_text(
+        [
+            *conversation("i1:0"),
+            answer("<call>"),
+            hint(UNREADABLE_CALL, code="unreadable_call"),
+            silent,
+        ]
+    )
     assert "<call>" not in text and "without a text" in text
 
 

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from crewlet.agents.calls import session
+from crewlet.agents.calls import execution
 from crewlet.errors import StoreUnavailable
 from tests.agents.conversation.talks import DAY_S, GAP, HOUR_S, LOOK_S, call, play
 from tests.agents.loop.rig import unfenced
@@ -118,7 +118,7 @@ class Play:
 def conversation(seed, rounds, monkeypatch):
     async def test(talk):
         played = Play(talk, seed, place, bound=context)  # a quarter, at four bytes a token
-        monkeypatch.setattr(session, "reached", played.reached)
+        monkeypatch.setattr(execution, "reached", played.reached)
         await played.run(rounds)
         assert talk.summaries
 

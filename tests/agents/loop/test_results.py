@@ -5,8 +5,9 @@ import json
 import pytest
 
 from crewlet.agents import prompt
+from crewlet.agents.calls.execution import UNKNOWN
 from crewlet.agents.calls.making import repeated_call
-from crewlet.agents.calls.session import REPLAYED, UNKNOWN
+from crewlet.agents.calls.session import REPLAYED
 from crewlet.agents.conversation.compaction import MAX_IMAGES
 from crewlet.agents.conversation.memory.history import HAS_RESULTS
 from crewlet.agents.conversation.memory.log_state import NO_IMAGES

@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from unittest import mock
 
 from actors.system.virtual import VirtualLoop
-from crewlet.agents.processes.run import Ended
+from crewlet.agents.processes.run import ProcessResult
 
 CHECK = "test -d . # the check"
 DATES = ("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE")
@@ -64,7 +64,7 @@ class Processes:
         done = _run(argv, env={**variables, **local, **dates}, cwd=folder, input=stdin)
         await self._after()
         errors = os.fsdecode(done.stderr).strip()
-        return Ended(
+        return ProcessResult(
             code=done.returncode,
             stdout=done.stdout,
             dropped=0,

@@ -20,7 +20,7 @@ from crewlet.features.artifacts.files.collector import collect
 from crewlet.features.artifacts.files.domain import ARTIFACTS
 from crewlet.features.artifacts.files.hosting import Hosting
 from crewlet.features.artifacts.files.records import Content, Stage
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.testing.statelog.domain_tester import TESTER, DomainTester
 
 pytestmark = pytest.mark.certifies(235)
@@ -34,7 +34,7 @@ class Shelf:
         self.blobs = MemoryBlobs(self.stored, lambda: True)
         self.clock = SimpleNamespace(now=lambda: self.tester.now + self.skew)
         hosting = Hosting(self.blobs, 2**30)
-        self.access = Access(service=self, company=None, by=TESTER, provided=[hosting])
+        self.access = LogAccess(service=self, company=None, by=TESTER, provided=[hosting])
 
     async def read(self, question, args, **_):
         return self.tester.answer(question, args)

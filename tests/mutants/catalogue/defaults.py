@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from crewlet.agents.calls import session, write_rules
+from crewlet.agents.calls import execution, write_rules
 from crewlet.agents.gateway import closed_sandbox
 from crewlet.agents.processes import environment
 from crewlet.agents.workspaces.service import Workspaces
@@ -118,7 +118,7 @@ def a_repeated_write_gets_a_new_key(patch: Patches) -> None:
         decision = write_rules.decide_write(*given, by_code=by_code)
         return write_rules.Make() if isinstance(decision, write_rules.Make) else decision
 
-    patch.set(session, "decide_write", keyless)
+    patch.set(execution, "decide_write", keyless)
 
 
 @TIER.fault(f"{TEAM}one_agent_gets_an_item_and_each_reads_what_all_have_written", lines=(560, 1651))

@@ -17,7 +17,7 @@ from actors.machines.mailbox_order import MailboxOrder
 from actors.machines.retry_policy import FailureCounts
 from actors.simulation.simulated_log import SimulatedLog
 from crewlet.broker.memory import server as memory_server
-from crewlet.broker.memory.mailbox import Mail
+from crewlet.broker.memory.mailbox import MailboxMessage
 from crewlet.broker.memory.seat_log import MemorySeatLog
 from crewlet.turns.ledger.store import Ledger
 from tests.mutants.catalogue.cases import seeds
@@ -74,7 +74,7 @@ def m12_defer_by_republish(patch: Patches) -> None:
         for one in [one for one in record if one.retry_in_s is None and not one.crashes]:
             for mail in box.stored(one.position - 1, 1):
                 position = broker._log.of(topic).append(topic, mail.message_id, mail.body, now)
-                box.put(Mail(position, mail.message_id, mail.body, broker._now()))
+                box.put(MailboxMessage(position, mail.message_id, mail.body, broker._now()))
 
     patch.set(MemorySeatLog, "save_attempts", again)
 

@@ -9,7 +9,7 @@ from actors.delivery import Ack, Defer
 from crewlet.errors import StoreUnavailable
 from crewlet.node import parts
 from crewlet.queue import Publisher
-from crewlet.turns.ledger.store import Ledger, Worked
+from crewlet.turns.ledger.store import Ledger, LedgerRow
 from crewlet.turns.runner import TurnRunner
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.settling.settler import TurnSettler
@@ -44,7 +44,7 @@ def unreadable_ledger_hides_work(patch: Patches) -> None:
             await asyncio.gather(*(ledger._row(seat, id) for id in event_ids))
         except StoreUnavailable:
             now = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
-            return {id: Worked("?", id, "?", now) for id in event_ids}
+            return {id: LedgerRow("?", id, "?", now) for id in event_ids}
         return await worked(ledger, seat, event_ids)
 
     patch.set(Ledger, "worked", pessimist)

@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from crewlet.agents.calls import session
+from crewlet.agents.calls import execution
 from crewlet.agents.calls.write_rules import Make, decide_write
 from crewlet.storage.statelog.surfaces import SURFACES
 from tests.mutants.mutant import Patches, Tier
@@ -35,4 +35,4 @@ def rerun_gets_a_new_operation_id(patch: Patches) -> None:
         decision = decide_write(tool, digest, writes, was_told, most, tools, by_code=by_code)
         return Make() if isinstance(decision, Make) else decision
 
-    patch.set(session, "decide_write", decide)
+    patch.set(execution, "decide_write", decide)

@@ -3,7 +3,7 @@
 from typing import Any
 
 from crewlet.agents import loop
-from crewlet.agents.calls.session import _Request
+from crewlet.agents.calls.request import CallRequest
 from crewlet.agents.conversation import compaction
 from crewlet.agents.conversation.memory import (
     background,
@@ -44,7 +44,7 @@ def summary_drops_the_writes(patch: Patches) -> None:
 )
 def a_logged_result_counts_as_delivered(patch: Patches) -> None:
     """A crash between a write's result and its message makes the write again."""
-    patch.set(_Request, "was_told", lambda request, write: write.result_position > 0)
+    patch.set(CallRequest, "was_told", lambda request, write: write.result_position > 0)
 
 
 @TIER.fault(case("an_empty_answer_gets_another_round[empty0]", "results"), lines=(335,))

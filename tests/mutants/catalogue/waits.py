@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from crewlet.agents.calls import session
+from crewlet.agents.calls import execution
 from crewlet.turns.durable import undo, waits
 from crewlet.turns.runs.waiting import WaitingRuns
 from tests.mutants.mutant import Patches, Tier
@@ -68,4 +68,4 @@ def tool_calls_match_across_steps(patch: Patches) -> None:
     def all_of(writes: Any, step: str, *, by_code: bool) -> list[Any]:
         return list(writes)
 
-    patch.set(session, "in_scope", all_of)
+    patch.set(execution, "in_scope", all_of)

@@ -53,7 +53,7 @@ _STORED = {
     "RetainedMessage",
     "MemoryMailbox",
 }
-_STORED |= {"UnsettledMessage", "Mail", "DeadLetter"}
+_STORED |= {"UnsettledMessage", "MailboxMessage", "DeadLetter"}
 
 
 def _bytes_in(roots):

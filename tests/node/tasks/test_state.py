@@ -9,7 +9,7 @@ from crewlet.errors import NodeRefused
 from crewlet.node.tasks import state
 from crewlet.node.tasks.rows import TaskRow
 from crewlet.node.tasks.state import Activity, Facts, status_of, why_not_cancelled
-from crewlet.turns.ledger.store import Result, Worked
+from crewlet.turns.ledger.store import LedgerRow, Result
 from tests.node.tasks.fleet import play
 
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
@@ -21,7 +21,7 @@ SHARED = Activity(is_running=True, is_shared=True)
 
 
 def worked(*result):
-    return Worked("turn-1", "event", "n1", NOW, Result(*result) if result else None)
+    return LedgerRow("turn-1", "event", "n1", NOW, Result(*result) if result else None)
 
 
 @pytest.mark.parametrize(

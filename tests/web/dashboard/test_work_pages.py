@@ -254,7 +254,7 @@ def test_refusals_and_gaps_are_shown(open_tab, full):
         alert = tab.go(route).get_by_role("alert").inner_text()
         assert all(text in alert for text in ("no_quorum", refusal["hint"], refusal["detail"]))
         assert "Up to date" not in main.inner_text()
-    tab.page.unroute(reads)
+    tab.page.unsubscribe(reads)
     main.get_by_text("Not up to date").wait_for(state="detached")
 
     def with_gaps(answer):

@@ -102,7 +102,7 @@ def expiry(state: LogState, now: datetime, retention: timedelta) -> Replaced | N
     return Replaced(count=len(old), messages=tuple(kept))
 
 
-def said_in_turn(state: LogState) -> list[Message]:
+def said_in_turn(state: LogState, *, is_running: bool = False) -> list[Message]:
     """What was said in the log's latest turn, and how it ended."""
     if (start := state.start) is None:
         return []
@@ -111,7 +111,7 @@ def said_in_turn(state: LogState) -> list[Message]:
         last = _lasting(last)
     last = _lasting(refusals.without_refused(last, state.refused))
     if last and state.answer is None:
-        last.append(remark(UNFINISHED))
+        last += [] if is_running else [remark(UNFINISHED)]
     elif last and not state.rounds:
         last.append(own_answer(state.answer or ""))
     return said_in(dated(last, start.at))

@@ -21,7 +21,6 @@ from crewlet.agents.conversation.memory.history import (
 from crewlet.agents.conversation.memory.log_state import calls_of
 from crewlet.agents.conversation.rows import Message
 from crewlet.agents.models.reply import Call, decoded
-from crewlet.agents.prompt import UNREADABLE_CALL
 
 QUESTIONS: Final = ("a2a_ask", "ask_person")
 
@@ -64,8 +63,9 @@ def _spoken(messages: Sequence[Message]) -> Iterator[Message]:
                 yield message
         elif message["role"] == "assistant":
             calls = {call.id: call for call in calls_of(message)}
-            following = [one.get("content") for one in messages[index + 1 : index + 2]]
-            if text_of(message) and (meta.spoken or not calls) and UNREADABLE_CALL not in following:
+            following = [metadata_of(one).code for one in messages[index + 1 : index + 2]]
+            is_readable = "unreadable_call" not in following
+            if text_of(message) and (meta.spoken or not calls) and is_readable:
                 yield message if meta.alone else _answer(text_of(message))
         elif meta.answer is not None:
             yield _answer(meta.answer) if meta.answer else remark(SILENT)

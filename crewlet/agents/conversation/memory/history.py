@@ -21,6 +21,8 @@ from crewlet.agents.models.reply import Call, Json
 from crewlet.agents.models.roles import HAS_RESULTS
 from crewlet.agents.prompt import as_data
 
+type HintCode = Literal["", "last_answer", "unreadable_call"]
+
 
 class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What the node knows of a logged message. Each sort of message uses only a few fields:
@@ -44,6 +46,8 @@ class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """
 
     kind: Literal["", "note", "hint", "summary"] = ""
+    code: HintCode = ""
+    """Names a hint that later decisions look for."""
     progress: Progress | None = None
     answer: str | None = None
     """On a tool's result: the turn ends with it, and this is the turn's answer."""
@@ -53,6 +57,8 @@ class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     failed: bool = False
     withheld: bool = False
     """A `CallCheck` has answered in the tool's place."""
+    interrupted: bool = False
+    """The call was interrupted, so its outcome is unknown."""
     leads: bool = False
     """It is sent ahead of the input that it follows."""
     trusted: bool = False
@@ -111,9 +117,9 @@ def user_message(text: str, meta: Metadata) -> Json:
     return with_metadata({"role": "user", "content": text}, meta)
 
 
-def hint(text: str, progress: Progress | None = None) -> Json:
+def hint(text: str, progress: Progress | None = None, code: HintCode = "") -> Json:
     """Return a message in which the loop tells the model what to do next."""
-    return user_message(text, Metadata(kind="hint", progress=progress))
+    return user_message(text, Metadata(kind="hint", progress=progress, code=code))
 
 
 def progress_in(messages: Sequence[Json]) -> Progress | None:

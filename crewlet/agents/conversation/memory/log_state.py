@@ -348,6 +348,7 @@ def tool_message(
     failed: bool = False,
     withheld: bool = False,
     spoken: bool = False,
+    interrupted: bool = False,
 ) -> Message:
     message = {"role": "tool", "tool_call_id": call.id, "content": text}
     fields = {
@@ -355,6 +356,7 @@ def tool_message(
         "failed": failed,
         "withheld": withheld,
         "spoken": spoken,
+        "interrupted": interrupted,
     }
     stated = {name: value for name, value in fields.items() if value}
     return {**message, METADATA: stated} if stated else message

@@ -4,7 +4,7 @@ from contextlib import aclosing
 from typing import Final
 
 from crewlet.agents.conversation.log_store import Numbered
-from crewlet.agents.conversation.memory.carry_over import UNFINISHED, said_in_turn
+from crewlet.agents.conversation.memory.carry_over import said_in_turn
 from crewlet.agents.conversation.memory.dialogue import as_text
 from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.memory.refusals import OF_CONTENT
@@ -28,13 +28,11 @@ async def stored_text(logs: Transcripts, handle: str, conversation: str) -> str:
             if len(texts) == MAX_TURNS or sum(map(len, texts)) > MAX_CHARS:
                 heading = LATEST
                 break
-            text = as_text(_said(turn.decoded()))
-            is_running = not texts
-            texts.append(text.removesuffix(UNFINISHED) if is_running else text)
+            texts.append(as_text(_said(turn.decoded(), is_running=not texts)))
     return "\n\n".join([heading, *reversed(texts)])
 
 
-def _said(rows: Numbered) -> list[Message]:
+def _said(rows: Numbered, *, is_running: bool) -> list[Message]:
     """Return what was said in one turn's rows, without earlier turns and compactions."""
     state = LogState()
     for position, row in rows:
@@ -44,4 +42,4 @@ def _said(rows: Numbered) -> list[Message]:
         # The refusal was not about the content, and `read_more` returns only short pages. So none
         # of the turn needs to be left out.
         state.refused = ""
-    return said_in_turn(state)
+    return said_in_turn(state, is_running=is_running)

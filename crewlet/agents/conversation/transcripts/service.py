@@ -22,7 +22,7 @@ from crewlet.agents.conversation.rows import Row
 from crewlet.agents.conversation.transcripts.transcript import (
     ERASE_AFTER_S,
     Erasure,
-    Keeping,
+    LogStorage,
     Transcript,
     key_of,
 )
@@ -44,7 +44,7 @@ AT_ONCE: Final = 16
 log = structlog.get_logger(__name__)
 
 
-class _Announced:
+class _AnnouncingLog:
     """A `StoredLog` that calls `announce` after each write."""
 
     def __init__(self, stored: StoredLog, announce: Callable[[], None]) -> None:
@@ -88,7 +88,7 @@ class Transcripts:
         self.store = store
         self.retention = retention
         self._clock = clock
-        self.keeping = Keeping(archive_of(store), clock, retention)
+        self.keeping = LogStorage(archive_of(store), clock, retention)
         self._ended: dict[str, tuple[float, Transcript]] = {}  # by key, with when to pack each
         self._erasures: deque[tuple[float, Erasure]] = deque()
         self._tasks = Tasks()
@@ -109,7 +109,7 @@ class Transcripts:
         stored = Transcript(
             self.keeping, handle, conversation, fence, on_end=self._pack_soon, event_ids=event_ids
         )
-        return _Announced(stored, partial(self._on_rows, handle)) if self._on_rows else stored
+        return _AnnouncingLog(stored, partial(self._on_rows, handle)) if self._on_rows else stored
 
     async def reader(self, handle: str, conversation: str) -> Transcript:
         """The log, for reading on any node."""
@@ -168,7 +168,7 @@ class Transcripts:
     def _pack_soon(self, transcript: Transcript) -> None:
         self._ended.pop(transcript.key, None)
         self._ended[transcript.key] = (self._clock.monotonic() + PACK_AFTER_S, transcript)
-        self._ensure("fold", self._pack_due)
+        self._ensure("pack", self._pack_due)
 
     def _ensure(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
         """Run `work` in the background, unless the task of this name is running already."""

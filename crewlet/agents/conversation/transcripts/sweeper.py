@@ -14,7 +14,7 @@ from crewlet.agents.conversation.log_store import FencedValues
 from crewlet.agents.conversation.transcripts.interrupted import erase_ended_copies, ids_in
 from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.agents.conversation.transcripts.span import Span, span_decoder
-from crewlet.agents.conversation.transcripts.transcript import Keeping, Transcript, positions_in
+from crewlet.agents.conversation.transcripts.transcript import LogStorage, Transcript, positions_in
 from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
 from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.store import Store
@@ -50,7 +50,7 @@ class Sweeper:
         idle = (log for log in self._seen.items() if log in before.items())
         await try_each(partial(self._pack, keeping, key, position) for key, position in idle)
 
-    async def _pack(self, keeping: Keeping, key: str, position: int) -> None:
+    async def _pack(self, keeping: LogStorage, key: str, position: int) -> None:
         if self._owner_of(key.partition(".")[0]) not in (None, self._node_id):
             return
         entry = await keeping.store.get(OPEN_TURNS, f"{key}.{position}")

@@ -46,7 +46,7 @@ SHORT: Final = 10
 """The length of the first part of a conversation's digest; see `key_of`."""
 
 
-class Keeping(Struct, frozen=True):
+class LogStorage(Struct, frozen=True):
     """Where logs are stored, and for how long after a turn was packed."""
 
     store: Archive
@@ -86,7 +86,7 @@ class Transcript:
 
     def __init__(
         self,
-        keeping: Keeping,
+        keeping: LogStorage,
         handle: str,
         conversation: str,
         fence: Fence | None = None,

@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import FencedValues, started_at
 from crewlet.agents.conversation.transcripts.span import Span, raw
-from crewlet.agents.conversation.transcripts.transcript import Keeping, Transcript
+from crewlet.agents.conversation.transcripts.transcript import LogStorage, Transcript
 from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.store import CONVERSATIONS, Entry, Store
 from crewlet.broker.coordination.unreadable import UnreadableRow
@@ -78,7 +78,7 @@ class _Moved(Transcript):
     `latest` has the old rows of its latest turn.
     """
 
-    def __init__(self, keeping: Keeping, handle: str, old: OldLog, latest: Span) -> None:
+    def __init__(self, keeping: LogStorage, handle: str, old: OldLog, latest: Span) -> None:
         super().__init__(keeping, handle, latest.conversation)
         self._old = old
         self._latest = latest
@@ -131,7 +131,7 @@ async def _turns(log: OldLog, like: Span, first: int) -> AsyncIterator[Span]:
         yield replace(like, first=low, rows=raw(values))
 
 
-async def _move(keeping: Keeping, entry: Entry) -> None:
+async def _move(keeping: LogStorage, entry: Entry) -> None:
     """Move one log, whose head is this entry.
 
     The head is erased last, so that the next run finds a log whose move was interrupted.
@@ -154,7 +154,9 @@ async def _move(keeping: Keeping, entry: Entry) -> None:
 
 async def _move_logs(upgrade: Upgrade) -> None:
     store = archive_of(upgrade.store)
-    keeping = Keeping(store, upgrade.clock, timedelta(hours=upgrade.settings.log_retention_hours))
+    keeping = LogStorage(
+        store, upgrade.clock, timedelta(hours=upgrade.settings.log_retention_hours)
+    )
     heads: list[Entry] = []
 
     async def read(key: str) -> None:

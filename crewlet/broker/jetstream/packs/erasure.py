@@ -15,7 +15,7 @@ from crewlet.broker.jetstream.erasure import AT_ONCE, erase_messages
 from crewlet.broker.jetstream.packs.format import PACKED_AT, SLOTS, encode, members_of
 from crewlet.broker.jetstream.packs.reader import next_remainder
 from crewlet.broker.jetstream.streams import SECOND
-from crewlet.broker.jetstream.wire.api import Api, Stored, timestamp
+from crewlet.broker.jetstream.wire.api import Api, StreamMessage, timestamp
 
 
 async def erase_events(api: Api, positions: Sequence[int]) -> None:
@@ -45,7 +45,7 @@ async def _erase_from(api: Api, pack: int, slots: set[int]) -> None:
         await erase_messages(api, names.EVENTS, [version.sequence])
 
 
-async def _versions(api: Api, pack: int) -> list[Stored]:
+async def _versions(api: Api, pack: int) -> list[StreamMessage]:
     """Return the pack, if it is still stored, and its remainders, oldest first."""
     original = await api.message(names.EVENTS, {"seq": pack})
     versions = [] if original is None else [original]
@@ -56,7 +56,7 @@ async def _versions(api: Api, pack: int) -> list[Stored]:
     return versions
 
 
-async def _store_remainder(api: Api, pack: int, newest: Stored, body: bytes) -> None:
+async def _store_remainder(api: Api, pack: int, newest: StreamMessage, body: bytes) -> None:
     """Store the version after `newest`. It expires when the pack would have."""
     is_first = newest.sequence == pack
     packed_at = newest.at if is_first else timestamp(newest.headers[PACKED_AT])

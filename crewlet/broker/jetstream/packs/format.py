@@ -15,7 +15,7 @@ import msgspec
 import structlog
 
 from crewlet import topics
-from crewlet.broker.jetstream.wire.api import Stored
+from crewlet.broker.jetstream.wire.api import StreamMessage
 from crewlet.broker.subjects import matches
 from crewlet.events import types
 
@@ -78,7 +78,7 @@ def members_of(subject: str, body: bytes) -> list[Member | None]:
         return []
 
 
-def events_in(message: Stored, sequence: int, pattern: str) -> list[RetainedEvent]:
+def events_in(message: StreamMessage, sequence: int, pattern: str) -> list[RetainedEvent]:
     """Return the matching events of a message. For a remainder, `sequence` is that of its pack."""
     first = sequence * SLOTS
     if not topics.is_pack(message.subject):

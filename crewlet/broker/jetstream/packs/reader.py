@@ -20,7 +20,7 @@ from crewlet.broker.jetstream.packs.format import (
     packs_with,
 )
 from crewlet.broker.jetstream.stream_reader import MOST, PAGE, History
-from crewlet.broker.jetstream.wire.api import Api, Stored, timestamp
+from crewlet.broker.jetstream.wire.api import Api, StreamMessage, timestamp
 
 USUAL_PACK: Final = 8
 """A first guess at how many events of one type a pack has."""
@@ -68,7 +68,7 @@ class EventReader:
             # A remainder is stored before its pack is erased. So if the pages lack a pack, this
             # finds its remainder.
             await remainders.catch_up()
-            messages: dict[int, Stored | None] = dict.fromkeys(remainders.take_through(done))
+            messages: dict[int, StreamMessage | None] = dict.fromkeys(remainders.take_through(done))
             messages |= {
                 one.sequence: one for page in pages for one in page if one.sequence <= done
             }
@@ -90,12 +90,12 @@ class EventReader:
         message = message or await next_remainder(self._api, sequence, sequence)
         return [] if message is None else events_in(message, sequence, topics.EVENTS)
 
-    async def _first_page(self, pattern: str, at: int | datetime) -> list[Stored]:
+    async def _first_page(self, pattern: str, at: int | datetime) -> list[StreamMessage]:
         async with aclosing(self._history.since(names.EVENTS, pattern, at)) as pages:
             return await anext(pages, [])
 
     async def _unpacked(
-        self, messages: Mapping[int, Stored | None], pattern: str
+        self, messages: Mapping[int, StreamMessage | None], pattern: str
     ) -> AsyncIterator[list[RetainedEvent]]:
         """Yield the events of these messages in pages. None is a pack with a remainder."""
         page: list[RetainedEvent] = []
@@ -110,7 +110,7 @@ class EventReader:
             yield page
 
 
-async def next_remainder(api: Api, pack: int, start: int) -> Stored | None:
+async def next_remainder(api: Api, pack: int, start: int) -> StreamMessage | None:
     """Return the first remainder of the pack with this sequence, from the sequence `start` on."""
     return await api.message(names.EVENTS, {"seq": start, "next_by_subj": topics.pack_rest(pack)})
 

@@ -36,7 +36,7 @@ from crewlet.broker.jetstream.wire.api import (
     WRONG_SEQUENCE,
     Api,
     ApiError,
-    Stored,
+    StreamMessage,
     as_port_errors,
 )
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
@@ -60,7 +60,7 @@ IDLE_RECORDS: Final = 5000
 log = structlog.get_logger(__name__)
 
 
-class Settled(Struct, frozen=True):
+class SettledRanges(Struct, frozen=True):
     """The ranges of positions that are settled, as of `stored_by` on the stream's own clock.
 
     They do not cover a message that was stored later. A stream that has lost writes gives their
@@ -106,7 +106,7 @@ class AttemptRows:
         """Make earlier owners' writes fail from now on, unless a later owner has the fence."""
         await _until_decided(partial(self._write_fence, mailbox, epoch))
 
-    async def load(self, mailbox: Mailbox) -> tuple[Sequence[Attempts], Settled | None]:
+    async def load(self, mailbox: Mailbox) -> tuple[Sequence[Attempts], SettledRanges | None]:
         """Return the mailbox's attempts and what is settled. An unreadable row counts as none."""
         with as_port_errors():
             # In this order, because a part leaves its row only after the own row was written.
@@ -151,7 +151,7 @@ class AttemptRows:
     def _encoded(self, mailbox: Mailbox, record: OwnerRecord, stored_by: datetime) -> Row:
         """Return the mailbox's newest row, which replaces one that is not sent yet."""
         self._due.pop(mailbox, None)
-        settled = msgspec.json.encode(Settled(record.settled, stored_by)).decode()
+        settled = msgspec.json.encode(SettledRanges(record.settled, stored_by)).decode()
         return Row(record.epoch, next(self._numbers), msgspec.json.encode(list(record)), settled)
 
     # -- fences -------------------------------------------------------------------------
@@ -176,7 +176,7 @@ class AttemptRows:
             self._parts.pop(mailbox.topic, None)
         self._fences[mailbox] = fence
 
-    async def _move_part(self, mailbox: Mailbox, fence: Stored) -> None:
+    async def _move_part(self, mailbox: Mailbox, fence: StreamMessage) -> None:
         """Copy the part that counts under this fence to the mailbox's own row, if it is newer."""
         if (part := await self._part(mailbox, fence)) is None:
             return
@@ -185,7 +185,7 @@ class AttemptRows:
             await self._api.ask(_row_of(mailbox), part.attempts, headers=headers)
             reached("after_attempts_moved")
 
-    async def _part(self, mailbox: Mailbox, fence: Stored | None) -> Row | None:
+    async def _part(self, mailbox: Mailbox, fence: StreamMessage | None) -> Row | None:
         """Return the mailbox's part that was written under this fence, if there is one."""
         if fence is None or not (writer := fence.headers.get(WRITER)):
             return None
@@ -339,7 +339,7 @@ def _answer_in(reply: asyncio.Future[NatsMessage]) -> Literal["stored", "refused
     return "refused" if b'"error"' in reply.result().data else "stored"
 
 
-def _is_newer(part: Row, fence: Stored, own: Stored | None) -> bool:
+def _is_newer(part: Row, fence: StreamMessage, own: StreamMessage | None) -> bool:
     """Whether a part is newer than the own row. Another writer's row is older than the fence."""
     if own is None or own.headers.get(WRITER) != fence.headers[WRITER]:
         return True
@@ -349,10 +349,10 @@ def _is_newer(part: Row, fence: Stored, own: Stored | None) -> bool:
 
 def _decoded(
     mailbox: Mailbox, attempts: bytes, settled: str | None
-) -> tuple[Sequence[Attempts], Settled | None]:
+) -> tuple[Sequence[Attempts], SettledRanges | None]:
     try:
         tried = msgspec.json.decode(attempts, type=list[Attempts])
-        return tried, msgspec.json.decode(settled, type=Settled) if settled else None
+        return tried, msgspec.json.decode(settled, type=SettledRanges) if settled else None
     except msgspec.DecodeError as error:
         log.warning("attempts_unreadable", mailbox=str(mailbox), error=str(error))
         return (), None
@@ -369,7 +369,7 @@ def _headers(mailbox: Mailbox, row: Row, writer: str, fence: int) -> dict[str, s
     }
 
 
-def _epoch_of(fence: Stored) -> int:
+def _epoch_of(fence: StreamMessage) -> int:
     return int(fence.body) if fence.body.isdigit() else 0
 
 

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from actors.ports import Unavailable
-from crewlet.broker.jetstream.wire.api import Stored
+from crewlet.broker.jetstream.wire.api import StreamMessage
 from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.broker.jetstream.wire.silences import NoAnswer
 
@@ -22,7 +22,7 @@ AT_ONCE: Final = 24
 LONGEST_S: Final = 60.0
 """Deadline of a read that waits behind large messages."""
 
-Read = Callable[[], Awaitable[Sequence[Stored]]]
+Read = Callable[[], Awaitable[Sequence[StreamMessage]]]
 
 
 class _StallTimer:
@@ -66,7 +66,7 @@ class PacedReads:
     def expect_large(self, topic: str) -> None:
         self._large.add(topic)
 
-    async def read(self, topic: str, read: Read, wait_s: float) -> Sequence[Stored]:
+    async def read(self, topic: str, read: Read, wait_s: float) -> Sequence[StreamMessage]:
         """Run `read`. Raises Unavailable after `wait_s` in which no large message was arriving."""
         with self._connection.silences.watching_topic("read", topic):
             if topic not in self._large:
@@ -76,7 +76,7 @@ class PacedReads:
             async with self._one_at_a_time:
                 return await self._read(topic, read, wait_s)
 
-    async def _read(self, topic: str, read: Read, wait_s: float) -> Sequence[Stored]:
+    async def _read(self, topic: str, read: Read, wait_s: float) -> Sequence[StreamMessage]:
         at_start = self._connection.large_reads
         deadline = asyncio.timeout(None)
         timer = _StallTimer(self._connection, deadline, wait_s)

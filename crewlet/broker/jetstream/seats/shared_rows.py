@@ -12,7 +12,7 @@ import structlog
 from msgspec import Struct
 
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.wire.api import Api, Stored
+from crewlet.broker.jetstream.wire.api import Api, StreamMessage
 
 WRITER: Final = "Crewlet-Writer"
 """The header of a fence that names its client, by a random token."""
@@ -51,11 +51,11 @@ def fence_subject(topic: str) -> str:
     return names.keys_of(names.ATTEMPTS_BUCKET, f"claim.{topic}")
 
 
-async def last_on(api: Api, subject: str) -> Stored | None:
+async def last_on(api: Api, subject: str) -> StreamMessage | None:
     return await api.message(names.ATTEMPTS, {"last_by_subj": subject})
 
 
-def parts_of(shared: Stored | None) -> dict[str, Row]:
+def parts_of(shared: StreamMessage | None) -> dict[str, Row]:
     """Return the parts of a shared row, by topic. An unreadable row counts as none."""
     try:
         return {} if shared is None else _parts.decode(shared.body)
@@ -74,7 +74,7 @@ async def delete_unused(api: Api) -> None:
             await api.call(f"STREAM.PURGE.{names.ATTEMPTS}", request)
 
 
-async def _is_used(api: Api, shared: Stored) -> bool:
+async def _is_used(api: Api, shared: StreamMessage) -> bool:
     for topic in parts_of(shared):
         fence = await last_on(api, fence_subject(topic))
         if fence is not None and subject_of(fence.headers.get(WRITER, "")) == shared.subject:

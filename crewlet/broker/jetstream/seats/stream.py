@@ -32,7 +32,7 @@ from crewlet.broker.jetstream.copies import Copies
 from crewlet.broker.jetstream.dead_letters import DeadLetters
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.seats.announcements import Announcements
-from crewlet.broker.jetstream.seats.attempt_rows import AttemptRows, Settled
+from crewlet.broker.jetstream.seats.attempt_rows import AttemptRows, SettledRanges
 from crewlet.broker.jetstream.seats.paced_reads import LONGEST_S, PAGE_BYTES, PacedReads
 from crewlet.broker.jetstream.stream_reader import History
 from crewlet.broker.jetstream.wire.api import (
@@ -42,7 +42,7 @@ from crewlet.broker.jetstream.wire.api import (
     WRONG_SEQUENCE,
     Api,
     ApiError,
-    Stored,
+    StreamMessage,
     as_port_errors,
     timestamp,
 )
@@ -330,7 +330,7 @@ class SeatStream:
     async def read(
         self, mailbox: Mailbox, after: int, most: int, *, leader: bool, wait_s: float
     ) -> Sequence[StoredMessage]:
-        async def read() -> Sequence[Stored]:
+        async def read() -> Sequence[StreamMessage]:
             self._check_index()
             topic = mailbox.topic
             first = after + 1
@@ -384,7 +384,7 @@ class SeatStream:
             _, self._checked_until = self._newest()
         return self._checked_until
 
-    async def _still_valid(self, mailbox: Mailbox, settled: Settled) -> list[Range]:
+    async def _still_valid(self, mailbox: Mailbox, settled: SettledRanges) -> list[Range]:
         """Return the settled ranges, without positions that may name other messages by now.
 
         A broker that has lost writes gives their positions to new messages, which must not count as
@@ -484,11 +484,13 @@ class SeatStream:
         with as_port_errors():
             return await self._api.call(f"{verb}.{names.AGENT}", request)
 
-    async def _from_leader(self, request: dict[str, Any]) -> Sequence[Stored]:
+    async def _from_leader(self, request: dict[str, Any]) -> Sequence[StreamMessage]:
         one = await self._message(request, LONGEST_S)
         return [] if one is None else [one]
 
-    async def _message(self, request: dict[str, Any], wait_s: float = WAIT_S) -> Stored | None:
+    async def _message(
+        self, request: dict[str, Any], wait_s: float = WAIT_S
+    ) -> StreamMessage | None:
         with as_port_errors():
             return await self._api.message(names.AGENT, request, wait_s)
 

@@ -67,7 +67,7 @@ def as_port_errors() -> Iterator[None]:
         raise Unavailable(f"the broker refused: {error}") from error
 
 
-class Stored(msgspec.Struct, frozen=True):
+class StreamMessage(msgspec.Struct, frozen=True):
     """A message as a stream keeps it. `at` is UTC."""
 
     subject: str
@@ -170,7 +170,7 @@ class Api:
 
     async def message(
         self, stream: str, question: Mapping[str, Any], wait_s: float = WAIT_S
-    ) -> Stored | None:
+    ) -> StreamMessage | None:
         """One message from the stream's leader: `{"seq": 7}`, `{"last_by_subj": "a.b"}`,
         `{"seq": 7, "next_by_subj": "a.*"}`. None where there is none."""
         try:
@@ -191,8 +191,8 @@ def decoded(data: bytes) -> dict[str, Any]:
     return answer
 
 
-def _stored(message: Mapping[str, Any]) -> Stored:
-    return Stored(
+def _stored(message: Mapping[str, Any]) -> StreamMessage:
+    return StreamMessage(
         subject=message["subject"],
         sequence=message["seq"],
         at=timestamp(message["time"]),

@@ -435,7 +435,7 @@ class NatsConnection:
             for subscriber in subscribers:
                 self.drop(subscriber)
 
-    async def unroute(self, subscriber: Subscriber, wait_s: float) -> bool:
+    async def unsubscribe(self, subscriber: Subscriber, wait_s: float) -> bool:
         """Unsubscribe. True if everything that the server sent until then was delivered."""
         if not subscriber.open:
             return True

@@ -15,7 +15,7 @@ from crewlet.features.artifacts.files import names, records, rows
 from crewlet.features.artifacts.files.rows import Artifact
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.corpus import stamp
-from crewlet.storage.statelog.domain import Applied, Rejected, Stored, Tables
+from crewlet.storage.statelog.domain import Applied, Rejected, StoredRecord, Tables
 
 COLLECTED_AT_ONCE: Final = 500
 """The most strays, and the most contents, that one record collects."""
@@ -27,14 +27,14 @@ UPDATE content SET unnamed_since = ?1 WHERE unnamed_since IS NOT NULL AND sha256
 """Makes a content due that no file names, and the uploaded parts with which it shares its blobs."""
 
 
-def apply(tables: Tables, stored: Stored) -> Applied:
+def apply(tables: Tables, stored: StoredRecord) -> Applied:
     if stored.record.kind not in _KINDS:
         raise ValueError(f"unknown kind of record: {stored.record.kind[:64]!r}")
     body, change = _KINDS[stored.record.kind]
     return change(tables, json.decode(stored.record.body, type=body), stored)
 
 
-def _stage(tables: Tables, record: records.Stage, stored: Stored) -> Applied:
+def _stage(tables: Tables, record: records.Stage, stored: StoredRecord) -> Applied:
     """Register uploaded contents, so that a version can name them within the grace period."""
     for content in record.contents:
         for id in content.pieces:
@@ -53,7 +53,7 @@ def _stage(tables: Tables, record: records.Stage, stored: Stored) -> Applied:
     return Applied({})
 
 
-def _version(tables: Tables, record: records.NewVersion, stored: Stored) -> Applied:
+def _version(tables: Tables, record: records.NewVersion, stored: StoredRecord) -> Applied:
     """Add a version, and drop those that are now older than the last KEPT_VERSIONS."""
     by = stored.record.by
     old = rows.find(tables, record.id) or Artifact(record.id, record.key, by.seat or by.name)
@@ -75,18 +75,18 @@ def _version(tables: Tables, record: records.NewVersion, stored: Stored) -> Appl
     return _save(tables, replace(old, head=record.number), stored)
 
 
-def _trash(tables: Tables, record: records.Trash, stored: Stored) -> Applied:
+def _trash(tables: Tables, record: records.Trash, stored: StoredRecord) -> Applied:
     old = rows.require(tables, record.id)
     return _save(tables, replace(old, trashed=int(record.trashed)), stored)
 
 
-def _save(tables: Tables, artifact: Artifact, stored: Stored) -> Applied:
+def _save(tables: Tables, artifact: Artifact, stored: StoredRecord) -> Applied:
     row = astuple(replace(artifact, stamp=stamp(stored.position)))
     tables.execute("REPLACE INTO artifact VALUES (?, ?, ?, ?, ?, ?)", row)
     return Applied(artifact.receipt())
 
 
-def _purge(tables: Tables, record: records.Purge, stored: Stored) -> Applied:
+def _purge(tables: Tables, record: records.Purge, stored: StoredRecord) -> Applied:
     named = tables.all("SELECT DISTINCT sha256 FROM file WHERE artifact = ?", (record.id,))
     _drop_versions(tables, record.id, rows.require(tables, record.id).head, stored)
     for (sha256,) in named if record.at_once else ():
@@ -97,7 +97,7 @@ def _purge(tables: Tables, record: records.Purge, stored: Stored) -> Applied:
     return Applied({"id": record.id}, deletes=tuple((kind, record.id) for kind in kinds))
 
 
-def _drop_versions(tables: Tables, id: str, last: int, stored: Stored) -> None:
+def _drop_versions(tables: Tables, id: str, last: int, stored: StoredRecord) -> None:
     """Delete an artifact's versions up to the number `last`, and release their contents."""
     which = (id, last)
     named = tables.all(
@@ -109,14 +109,14 @@ def _drop_versions(tables: Tables, id: str, last: int, stored: Stored) -> None:
         _release(tables, sha256, stored)
 
 
-def _release(tables: Tables, sha256: str, stored: Stored) -> None:
+def _release(tables: Tables, sha256: str, stored: StoredRecord) -> None:
     """Start the grace period of a content, unless a file has it."""
     if tables.one("SELECT 1 FROM file WHERE sha256 = ?", (sha256,)) is None:
         query = "UPDATE content SET unnamed_since = ? WHERE sha256 = ?"
         tables.execute(query, (stored.at_us, sha256))
 
 
-def _share(tables: Tables, record: records.Share, stored: Stored) -> Applied:
+def _share(tables: Tables, record: records.Share, stored: StoredRecord) -> Applied:
     """Add a link that shares the artifact. A record without a digest revokes all its links."""
     this = (rows.require(tables, record.id).id,)
     by = stored.record.by
@@ -133,7 +133,7 @@ def _share(tables: Tables, record: records.Share, stored: Stored) -> Applied:
     return Applied({"id": record.id, "expires": moment(expires)})
 
 
-def _collect(tables: Tables, record: records.Collect, stored: Stored) -> Applied:
+def _collect(tables: Tables, record: records.Collect, stored: StoredRecord) -> Applied:
     """Note new strays, and forget the strays and contents whose grace period has ended.
 
     In the result, `freed` lists the blobs for the caller to delete: no later record can name one of
@@ -160,7 +160,7 @@ def _collect(tables: Tables, record: records.Collect, stored: Stored) -> Applied
     return Applied({"freed": freed, "more": COLLECTED_AT_ONCE in (len(strays), len(contents))})
 
 
-_KINDS: Final[Mapping[str, tuple[type, Callable[[Tables, Any, Stored], Applied]]]] = {
+_KINDS: Final[Mapping[str, tuple[type, Callable[[Tables, Any, StoredRecord], Applied]]]] = {
     records.STAGE: (records.Stage, _stage),
     records.VERSION: (records.NewVersion, _version),
     records.TRASH: (records.Trash, _trash),

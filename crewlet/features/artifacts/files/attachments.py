@@ -21,7 +21,7 @@ from crewlet.features.artifacts.files.hosting import Hosting
 from crewlet.features.artifacts.files.names import ATTACHMENT, MIB
 from crewlet.features.work.tracker.arguments import Purge
 from crewlet.features.work.tracker.attachments import UNSHARED, Purging
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.turns.contract.tool import Image
 
@@ -37,7 +37,7 @@ DAMAGED: Final = (
 )
 
 
-async def purge(access: Access, item: Purge) -> None:
+async def purge(access: LogAccess, item: Purge) -> None:
     """Delete the item's attachments with their bytes, except those that another item links."""
     listed = await operations.list_artifacts(access, ListArtifacts(item=item.key, limit=500))
     uploaded = tuple(one.id for one in listed.value.artifacts)
@@ -54,7 +54,7 @@ async def purge(access: Access, item: Purge) -> None:
             await collector.collect(access.service, blobs)
 
 
-async def shown(access: Access, ids: Sequence[str], offset: int = 0) -> dict[str, Any]:
+async def shown(access: LogAccess, ids: Sequence[str], offset: int = 0) -> dict[str, Any]:
     """Return `attachments`, each with its text or the reason why it has none, and `images`."""
     rows: list[dict[str, Any]] = []
     images: list[Image] = []
@@ -76,7 +76,7 @@ async def shown(access: Access, ids: Sequence[str], offset: int = 0) -> dict[str
     return {"attachments": rows, "images": images}
 
 
-async def _file(access: Access, id: str) -> tuple[str, bytes]:
+async def _file(access: LogAccess, id: str) -> tuple[str, bytes]:
     """Return the name and the bytes of an attachment. Raises Rejected for any other artifact."""
     found = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
     # A seat can write any link, and must not reach other artifacts that way.

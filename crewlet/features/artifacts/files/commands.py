@@ -13,18 +13,25 @@ from crewlet.features.artifacts.files import names, records, rows
 from crewlet.features.artifacts.files.arguments import AddVersion, OfArtifact, SetShare, SetTrashed
 from crewlet.features.artifacts.files.names import CONTENT, DOMAIN
 from crewlet.features.artifacts.files.rows import Artifact
-from crewlet.storage.statelog.domain import Command, Deciding, Draft, Rejected, Tables, Unchanged
+from crewlet.storage.statelog.domain import (
+    Command,
+    Draft,
+    Rejected,
+    Tables,
+    Unchanged,
+    WriteContext,
+)
 
 
 def _content_scope(tables: Tables, args: Struct) -> tuple[str, ...]:
     return (CONTENT,)
 
 
-def _stage(tables: Tables, args: records.Stage, deciding: Deciding) -> Draft:
+def _stage(tables: Tables, args: records.Stage, deciding: WriteContext) -> Draft:
     return Draft(kind=records.STAGE, id=CONTENT, scope=(CONTENT,), body=args)
 
 
-def _collect(tables: Tables, args: records.Collect, deciding: Deciding) -> Draft:
+def _collect(tables: Tables, args: records.Collect, deciding: WriteContext) -> Draft:
     return Draft(kind=records.COLLECT, id=CONTENT, scope=(CONTENT,), body=args)
 
 
@@ -32,7 +39,7 @@ def _version_scope(tables: Tables, args: AddVersion) -> tuple[str, ...]:
     return (*(rows.scope_of(tables, args.key) if args.key else ()), CONTENT)
 
 
-def _add_version(tables: Tables, args: AddVersion, deciding: Deciding) -> Draft | Unchanged:
+def _add_version(tables: Tables, args: AddVersion, deciding: WriteContext) -> Draft | Unchanged:
     """Return the record of an artifact's next version, or of a new artifact's first.
 
     A title or an item that is not given is kept from the latest version.
@@ -94,26 +101,26 @@ def _scope(tables: Tables, args: OfArtifact) -> tuple[str, ...]:
     return rows.scope_of(tables, args.artifact)
 
 
-def _trash(tables: Tables, args: SetTrashed, deciding: Deciding) -> Draft | Unchanged:
+def _trash(tables: Tables, args: SetTrashed, deciding: WriteContext) -> Draft | Unchanged:
     artifact = rows.require(tables, args.artifact)
     if bool(artifact.trashed) == args.trashed:
         return Unchanged(artifact.receipt())
     return _draft(records.TRASH, artifact, records.Trash(artifact.id, args.trashed))
 
 
-def _purge(tables: Tables, args: OfArtifact, deciding: Deciding) -> Draft:
+def _purge(tables: Tables, args: OfArtifact, deciding: WriteContext) -> Draft:
     artifact = rows.require(tables, args.artifact)
     if not artifact.trashed:
         raise Rejected("not_trashed", f"{artifact.name} is not in the trash; trash it first")
     return _draft(records.PURGE, artifact, records.Purge(artifact.id), CONTENT)
 
 
-def _purge_at_once(tables: Tables, args: OfArtifact, deciding: Deciding) -> Draft:
+def _purge_at_once(tables: Tables, args: OfArtifact, deciding: WriteContext) -> Draft:
     artifact = rows.require(tables, args.artifact)
     return _draft(records.PURGE, artifact, records.Purge(artifact.id, at_once=True), CONTENT)
 
 
-def _share(tables: Tables, args: SetShare, deciding: Deciding) -> Draft:
+def _share(tables: Tables, args: SetShare, deciding: WriteContext) -> Draft:
     artifact = rows.require(tables, args.artifact)
     if artifact.trashed and args.digest:
         raise Rejected("trashed", f"{artifact.name} is in the trash; restore it first")

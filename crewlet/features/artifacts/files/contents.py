@@ -21,7 +21,7 @@ from crewlet.features.artifacts.files.arguments import Names
 from crewlet.features.artifacts.files.hosting import Hosting
 from crewlet.features.artifacts.files.records import Content, Stage
 from crewlet.features.artifacts.files.results import Contents
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.domain import Rejected
 
@@ -43,13 +43,13 @@ async def digest_of(path: str, data: bytes) -> str:
     return await _computed(_sha256, data)
 
 
-async def lookup(access: Access, digests: Sequence[str]) -> Contents:
+async def lookup(access: LogAccess, digests: Sequence[str]) -> Contents:
     """Return those of these SHA-256s whose contents the log knows."""
     asked = Names(names=tuple(digests))
     return (await access.service.read(questions.CONTENTS, asked, surface="operator")).value
 
 
-async def join(access: Access, path: str, parts: Sequence[str]) -> Content:
+async def join(access: LogAccess, path: str, parts: Sequence[str]) -> Content:
     """Return the content that consists of these uploads. It shares their blobs."""
     known = (await lookup(access, parts)).known
     if missing := [sha256 for sha256 in parts if sha256 not in known]:
@@ -60,7 +60,7 @@ async def join(access: Access, path: str, parts: Sequence[str]) -> Content:
     return Content(await digest_of(path, data), len(data), pieces)
 
 
-async def stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Written | None:
+async def stage(access: LogAccess, wanted: Mapping[str, bytes | Content]) -> Written | None:
     """Store what is not there yet, by SHA-256. A version can then name it for 24 hours.
 
     Returns None if versions already name all of it."""
@@ -72,7 +72,7 @@ async def stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Writte
     return await _stage(access, wanted)  # the collector took a content that was to be reused
 
 
-async def _stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Written | None:
+async def _stage(access: LogAccess, wanted: Mapping[str, bytes | Content]) -> Written | None:
     """Store the missing contents, and renew the grace period of those that no version names."""
     found = await lookup(access, list(wanted))
     staged: list[Content] = []
@@ -101,7 +101,7 @@ async def _stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Writt
     return await access.service.write(commands.STAGE, Stage(tuple(staged)), by=access.by)
 
 
-async def _put(access: Access, blobs: Blobs, data: bytes, stored: list[str]) -> tuple[str, ...]:
+async def _put(access: LogAccess, blobs: Blobs, data: bytes, stored: list[str]) -> tuple[str, ...]:
     """Store the data in pieces, and return their ids.
 
     Each id is first added to `stored`, so that the caller can delete the blobs after a failure.
@@ -114,7 +114,7 @@ async def _put(access: Access, blobs: Blobs, data: bytes, stored: list[str]) -> 
     return tuple(stored[first:])
 
 
-async def read(access: Access, path: str, content: Content) -> bytes:
+async def read(access: LogAccess, path: str, content: Content) -> bytes:
     """Return the bytes, which are checked against their SHA-256."""
     data = b""
     async with access.use(Hosting).store(writes=False) as blobs:

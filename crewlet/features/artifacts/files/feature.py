@@ -9,7 +9,7 @@ from typing import Any, Final
 from actors.fleet.lease import SeatLease
 from crewlet.broker.blobs import HasBlobs
 from crewlet.features.artifacts.files.hosting import Hosting
-from crewlet.framework.domains.parts import Access, DomainParts
+from crewlet.framework.domains.parts import DomainParts, LogAccess
 from crewlet.framework.domains.register import StateLog, log_spec
 from crewlet.framework.feature import Host, Parts, Singleton, with_log
 
@@ -38,12 +38,12 @@ LOG: Final = StateLog(
 class _Attachments:
     """The tracker's `Attachments`, imported on first use."""
 
-    async def shown(self, access: Access, ids: Sequence[str], offset: int = 0) -> dict[str, Any]:
+    async def shown(self, access: LogAccess, ids: Sequence[str], offset: int = 0) -> dict[str, Any]:
         from crewlet.features.artifacts.files import attachments
 
         return await attachments.shown(access, ids, offset)
 
-    async def purge(self, access: Access, item: Any) -> None:
+    async def purge(self, access: LogAccess, item: Any) -> None:
         from crewlet.features.artifacts.files import attachments
 
         await attachments.purge(access, item)

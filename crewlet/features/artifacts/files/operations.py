@@ -35,7 +35,7 @@ from crewlet.features.artifacts.files.results import (
     Located,
     ShareView,
 )
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.framework.domains.seats import known_handle
 from crewlet.framework.people import includes
 from crewlet.sources.compose import bounded
@@ -52,7 +52,7 @@ class FilePart(Struct, frozen=True):
     next_offset: int | None
 
 
-async def publish(access: Access, args: Publish) -> Written:
+async def publish(access: LogAccess, args: Publish) -> Written:
     """Publish a new version of an artifact, and return it with any warnings.
 
     The files' bytes are stored before the version's record, so a version never names missing bytes.
@@ -89,7 +89,7 @@ async def publish(access: Access, args: Publish) -> Written:
     return written
 
 
-async def _losses(access: Access, new: AddVersion, written: Written) -> list[str]:
+async def _losses(access: LogAccess, new: AddVersion, written: Written) -> list[str]:
     """Warn of what the new version loses of the one before: files, or another author's changes."""
     before = written.result.get("version", 0) - 1
     if written.outcome != "applied" or before < 1:
@@ -113,7 +113,7 @@ async def _losses(access: Access, new: AddVersion, written: Written) -> list[str
     return found
 
 
-async def _warnings(access: Access, files: dict[str, bytes | Content]) -> list[str]:
+async def _warnings(access: LogAccess, files: dict[str, bytes | Content]) -> list[str]:
     """Warn of what will not work in the dashboard's frame, if the files include a web page."""
     found: list[str] = []
     if "text/html" not in map(names.type_of, files):
@@ -125,7 +125,7 @@ async def _warnings(access: Access, files: dict[str, bytes | Content]) -> list[s
     return found
 
 
-async def _content(access: Access, file: GivenFile) -> tuple[str, int, bytes | Content]:
+async def _content(access: LogAccess, file: GivenFile) -> tuple[str, int, bytes | Content]:
     """Return a file's SHA-256, its size, and its bytes or their earlier upload."""
     if sum(map(bool, (file.text, file.base64, file.parts))) > 1:
         raise Rejected("invalid", f"give the bytes of {file.path} in one way only")
@@ -136,7 +136,7 @@ async def _content(access: Access, file: GivenFile) -> tuple[str, int, bytes | C
     return await contents.digest_of(file.path, data), len(data), data
 
 
-async def upload(access: Access, args: Upload) -> Written:
+async def upload(access: LogAccess, args: Upload) -> Written:
     """Store a part of a large file ahead of `publish`, and return its SHA-256."""
     names.check_sizes({"the upload": len(args.base64)})
     sha256 = await contents.digest_of("the upload", args.base64)
@@ -152,7 +152,7 @@ def _check_staged(written: Written | None) -> None:
         raise ReadRefused("broker_unreachable", "the upload was not confirmed")
 
 
-async def _item(access: Access, key: str) -> tuple[str, str]:
+async def _item(access: LogAccess, key: str) -> tuple[str, str]:
     """Return the key and the id of an item of the tracker."""
     if not key:
         return "", ""
@@ -169,13 +169,13 @@ async def _item(access: Access, key: str) -> tuple[str, str]:
     return item.key, item.id
 
 
-async def list_artifacts(access: Access, args: ListArtifacts) -> Answer[ArtifactList]:
+async def list_artifacts(access: LogAccess, args: ListArtifacts) -> Answer[ArtifactList]:
     _, item_id = await _item(access, args.item)
     owner = args.owner and (known_handle(access.company, args.owner, access.by) or args.owner)
     return await access.read(questions.LIST, replace(args, item=item_id, owner=owner))
 
 
-async def show(access: Access, args: ShowArtifact) -> Answer[ArtifactDetail]:
+async def show(access: LogAccess, args: ShowArtifact) -> Answer[ArtifactDetail]:
     answer = await access.read(questions.SHOW, args)
     shares = answer.value.shares
     # If the node cannot tell which links are still open, it lists all, and does not fail.
@@ -186,20 +186,20 @@ async def show(access: Access, args: ShowArtifact) -> Answer[ArtifactDetail]:
     return replace(answer, value=replace(answer.value, shares=shares))
 
 
-async def file_of(access: Access, args: OfFile) -> tuple[Answer[Located], bytes]:
+async def file_of(access: LogAccess, args: OfFile) -> tuple[Answer[Located], bytes]:
     """Return where a file is stored, and its bytes."""
     asked = OfFile(artifact=args.artifact, version=args.version, path=args.path)
     answer = await access.read(questions.LOCATE, asked)
     return answer, await contents.read(access, answer.value.path, answer.value.content)
 
 
-async def read_part(access: Access, args: ReadFile) -> Answer[FilePart]:
+async def read_part(access: LogAccess, args: ReadFile) -> Answer[FilePart]:
     answer, data = await file_of(access, args)
     end = args.offset + names.PART_BYTES
     return holding(answer, FilePart(data[args.offset : end], end if end < len(data) else None))
 
 
-async def share(access: Access, args: NewShare) -> Written:
+async def share(access: LogAccess, args: NewShare) -> Written:
     """Create a link that opens the artifact without a login, and return its URL.
 
     The link ends early if its author's rights or API token end. The log keeps only a digest of the
@@ -224,12 +224,12 @@ async def share(access: Access, args: NewShare) -> Written:
     return _with(written, url=f"{url}/s/{token}")
 
 
-async def revoke(access: Access, args: OfArtifact) -> Written:
+async def revoke(access: LogAccess, args: OfArtifact) -> Written:
     """End all links that share the artifact."""
     return await access.write(commands.SHARE, SetShare(artifact=args.artifact))
 
 
-async def shared(access: Access, token: str) -> str:
+async def shared(access: LogAccess, token: str) -> str:
     """Return the id of the artifact that a link opens. Raises Rejected if there is none."""
     asked = Names(names=(_digest(token),))
     # Look in this node's copy first, so that a wrong token costs no request to the broker. Then
@@ -243,7 +243,7 @@ async def shared(access: Access, token: str) -> str:
     return found.artifact
 
 
-async def _is_open(access: Access, link: ShareView, level: Level) -> bool:
+async def _is_open(access: LogAccess, link: ShareView, level: Level) -> bool:
     """Whether a link has not expired, and its author's login and API token are still valid.
 
     `link.holder` is the result of `_holder`, followed by a space and the token's id if there is
@@ -258,7 +258,7 @@ async def _is_open(access: Access, link: ShareView, level: Level) -> bool:
     return not person or person == await _holder(access, person.partition("/")[0], level)
 
 
-async def _holder(access: Access, login: str, level: Level) -> str:
+async def _holder(access: LogAccess, login: str, level: Level) -> str:
     """Return `LOGIN/ID/EPOCH` for a person who may share, else ''.
 
     The text changes when the person's sessions are ended, which also ends their links.

@@ -23,7 +23,7 @@ from crewlet.features.artifacts.files.arguments import (
     ShowArtifact,
 )
 from crewlet.features.artifacts.files.folder import read_folder
-from crewlet.framework.domains.parts import Access, DomainTool
+from crewlet.framework.domains.parts import DomainTool, LogAccess
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
@@ -44,11 +44,11 @@ class ArtifactPublish(Publishing, frozen=True, kw_only=True):
     folder: FilePath = ""
 
 
-async def _list(access: Access, args: ArtifactList) -> Answer[Any]:
+async def _list(access: LogAccess, args: ArtifactList) -> Answer[Any]:
     return await operations.list_artifacts(access, ListArtifacts(**structs.asdict(args), limit=30))
 
 
-async def _get(access: Access, args: ReadFile) -> Answer[Any]:
+async def _get(access: LogAccess, args: ReadFile) -> Answer[Any]:
     """Return an artifact's summary, the sizes of its files, and a piece of one file's text."""
     answer = await operations.show(
         access, ShowArtifact(artifact=args.artifact, version=args.version)
@@ -75,7 +75,7 @@ def _piece(data: bytes, offset: int) -> dict[str, Any]:
     return {"text": text[offset:end], "next_offset": end if end < len(text) else None}
 
 
-async def _publish(access: Access, args: ArtifactPublish) -> Written:
+async def _publish(access: LogAccess, args: ArtifactPublish) -> Written:
     """Publish the given files and those of `folder`. By default they go with the turn's item."""
     files = [GivenFile(**structs.asdict(file)) for file in args.files]
     if args.folder:
@@ -88,7 +88,7 @@ async def _publish(access: Access, args: ArtifactPublish) -> Written:
     return await operations.publish(access, Publish(**fields, files=tuple(files)))
 
 
-async def _from_workspace(access: Access, folder: str) -> dict[str, bytes]:
+async def _from_workspace(access: LogAccess, folder: str) -> dict[str, bytes]:
     """Read a folder of the turn's checkout. Raises Rejected unless `workspace.tools` allows it."""
     turn = access.turn
     workspace, spec = (open_workspace(turn), spec_of(turn)) if turn else (None, None)

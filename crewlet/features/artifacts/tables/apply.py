@@ -30,7 +30,7 @@ from crewlet.features.artifacts.tables.tables import (
     require_store,
 )
 from crewlet.storage.statelog.broker_time import moment
-from crewlet.storage.statelog.domain import Applied, Rejected, Stored, Tables
+from crewlet.storage.statelog.domain import Applied, Rejected, StoredRecord, Tables
 from crewlet.storage.statelog.envelope import OPERATOR
 
 CLAIMED_BYTES: Final = 40 * 2**10
@@ -40,7 +40,7 @@ A single row is claimed even if it is larger.
 """
 
 
-def apply(tables: Tables, stored: Stored) -> Applied:
+def apply(tables: Tables, stored: StoredRecord) -> Applied:
     kind = stored.record.kind
     body = stored.record.body
     if kind == WRITE:
@@ -53,7 +53,7 @@ def apply(tables: Tables, stored: Stored) -> Applied:
     raise ValueError(f"unknown kind of record: {kind[:64]!r}")
 
 
-def _write(tables: Tables, record: DataWrite, stored: Stored) -> Applied:
+def _write(tables: Tables, record: DataWrite, stored: StoredRecord) -> Applied:
     """Run all operations of a record on its table. Raises Rejected if one of them fails."""
     store = _with_columns(tables, record)
     if record.if_match not in (None, store.version):
@@ -99,7 +99,7 @@ def _with_columns(tables: Tables, record: DataWrite) -> Store:
 class _Write:
     """Runs the operations of one record. `result` lists new ids, sums and claimed rows."""
 
-    def __init__(self, tables: Tables, store: Store, stored: Stored) -> None:
+    def __init__(self, tables: Tables, store: Store, stored: StoredRecord) -> None:
         self._tables = tables
         self._store = store
         self._now_us = stored.at_us

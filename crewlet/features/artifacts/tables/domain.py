@@ -10,13 +10,13 @@ from crewlet.features.artifacts.tables.arguments import DataWrite, OfStore
 from crewlet.features.artifacts.tables.columns import DOMAIN, MAX_CLAIMS, MAX_WRITE_BYTES, STREAM
 from crewlet.features.artifacts.tables.questions import store_scope
 from crewlet.features.artifacts.tables.tables import SCHEMA
-from crewlet.storage.statelog.domain import Command, Deciding, Domain, Draft, Rejected, Tables
+from crewlet.storage.statelog.domain import Command, Domain, Draft, Rejected, Tables, WriteContext
 
 COUNT: Final = "count"
 """The scope of the records that may change the number of stores, which has a limit."""
 
 
-def _write(tables: Tables, args: DataWrite, deciding: Deciding) -> Draft:
+def _write(tables: Tables, args: DataWrite, deciding: WriteContext) -> Draft:
     """Return the write as a record. Raises Rejected only if no state could make it valid.
 
     All else is checked when the record is applied, so that concurrent writes do not conflict.
@@ -35,7 +35,7 @@ def _write(tables: Tables, args: DataWrite, deciding: Deciding) -> Draft:
     return Draft(kind=arguments.WRITE, id=args.store, scope=scope, body=args)
 
 
-def _drop(tables: Tables, args: OfStore, deciding: Deciding) -> Draft:
+def _drop(tables: Tables, args: OfStore, deciding: WriteContext) -> Draft:
     scope = (*store_scope(tables, args), COUNT)
     return Draft(kind=arguments.DROP, id=args.store, scope=scope, body=args)
 

@@ -24,7 +24,7 @@ from crewlet.features.artifacts.tables.reading import NO_KEY, Options, Sheet, re
 from crewlet.features.artifacts.tables.results import DataRows
 from crewlet.features.artifacts.tables.spelling import DayOrder, Mark
 from crewlet.features.artifacts.tables.writing import as_csv
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.operation_id import new_op_id
@@ -65,7 +65,7 @@ class Exported(Struct, frozen=True):
 
 
 async def _all_rows(
-    access: Access, store: str, where: str = "", order: str = ""
+    access: LogAccess, store: str, where: str = "", order: str = ""
 ) -> Answer[DataRows]:
     # Each row repeats the names of its columns, so the answer is larger than the store.
     room = 100 * MAX_STORE_BYTES
@@ -74,7 +74,7 @@ async def _all_rows(
     return await access.read(questions.SELECT, select)
 
 
-async def export_file(access: Access, args: DataExport) -> Answer[Any]:
+async def export_file(access: LogAccess, args: DataExport) -> Answer[Any]:
     """Return the matching rows of a table as CSV."""
     answer = await _all_rows(access, store_name(args.store), args.where, args.order)
     rows = [(row.id, row.values) for row in answer.value.rows]
@@ -82,7 +82,9 @@ async def export_file(access: Access, args: DataExport) -> Answer[Any]:
     return structs.replace(answer, value=Exported(data.decode(), len(rows)))
 
 
-async def _sheet(access: Access, store: str, args: DataImport) -> tuple[Sheet, importing.Rows, int]:
+async def _sheet(
+    access: LogAccess, store: str, args: DataImport
+) -> tuple[Sheet, importing.Rows, int]:
     """Parse the file. Also return the stored rows that it overwrites, and the store's version."""
     stores = (await access.read(questions.LIST, Arguments())).value.stores
     present = next((one for one in stores if one.store == store), None)
@@ -110,7 +112,7 @@ async def _sheet(access: Access, store: str, args: DataImport) -> tuple[Sheet, i
     return sheet, importing.overwritten(sheet, held), present.version if present else 0
 
 
-async def import_file(access: Access, args: DataImport) -> Written:
+async def import_file(access: LogAccess, args: DataImport) -> Written:
     """Import a file in several writes.
 
     Their operation ids all derive from one, so a repeat of the import adds no row twice.

@@ -22,7 +22,7 @@ from crewlet.features.artifacts.tables.arguments import (
 from crewlet.features.artifacts.tables.columns import MAX_WRITE_BYTES, store_name
 from crewlet.features.artifacts.tables.conditions import separated
 from crewlet.features.artifacts.tables.results import DataRows, StoreList
-from crewlet.framework.domains.parts import Access, DomainParts, DomainTool, Run
+from crewlet.framework.domains.parts import DomainParts, DomainTool, LogAccess, Run
 from crewlet.framework.operation import Operation
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
@@ -38,11 +38,11 @@ class ToolQuery(Selection, frozen=True, kw_only=True):
     where: Where = ()
 
 
-async def _list(access: Access, args: Arguments) -> Answer[StoreList]:
+async def _list(access: LogAccess, args: Arguments) -> Answer[StoreList]:
     return await access.read(questions.LIST, args)
 
 
-async def _query(access: Access, args: DataQuery | ToolQuery, **more: int) -> Answer[DataRows]:
+async def _query(access: LogAccess, args: DataQuery | ToolQuery, **more: int) -> Answer[DataRows]:
     where = separated(args.where.splitlines() if isinstance(args.where, str) else args.where)
     if len(where) > MAX_CONDITIONS:
         raise Rejected("bad_where", f"a query has at most {MAX_CONDITIONS} conditions")
@@ -52,17 +52,17 @@ async def _query(access: Access, args: DataQuery | ToolQuery, **more: int) -> An
     return await access.read(questions.SELECT, select)
 
 
-async def _query_tool(access: Access, args: ToolQuery) -> Answer[Any]:
+async def _query_tool(access: LogAccess, args: ToolQuery) -> Answer[Any]:
     if not args.store:
         return await _list(access, Arguments())
     return await _query(access, args, max_bytes=TOOL_BYTES)
 
 
-async def _write(access: Access, args: DataWrite) -> Written:
+async def _write(access: LogAccess, args: DataWrite) -> Written:
     return await access.write(domain.WRITE, structs.replace(args, store=store_name(args.store)))
 
 
-async def _drop(access: Access, args: OfStore) -> Written:
+async def _drop(access: LogAccess, args: OfStore) -> Written:
     return await access.write(domain.DROP, OfStore(store=store_name(args.store)))
 
 

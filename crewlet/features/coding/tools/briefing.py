@@ -14,7 +14,7 @@ from crewlet.agents.programs.instructions import (
     to_read,
     with_imports,
 )
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.agents.workspaces.service import NEW, Workspaces
 from crewlet.turns.contract.workspace import Workspace
 
@@ -22,17 +22,19 @@ INSTRUCTIONS: Final = ("AGENTS.md", "CLAUDE.md", ".claude/CLAUDE.md", "GEMINI.md
 INSTRUCTION_CHARS: Final = 12_000
 
 
-def state_told(notes: Sequence[str], own: int = 0) -> Told:
+def state_told(notes: Sequence[str], own: int = 0) -> FeatureBriefing:
     """Split the notes about a checkout into instructions for the model and data.
 
     Only the first `own` notes are instructions, because the others may quote the repository.
     """
-    return Told("\n".join(filter(None, notes[:own])), "\n".join(filter(None, notes[own:])))
+    return FeatureBriefing(
+        "\n".join(filter(None, notes[:own])), "\n".join(filter(None, notes[own:]))
+    )
 
 
 async def checkout_told(
     workspaces: Workspaces, workspace: Workspace, limit: str, *, has_past: bool
-) -> Told:
+) -> FeatureBriefing:
     """Return what a model is told about its checkout.
 
     `limit` is a sentence on what the model cannot do there. `has_past` says whether the model may
@@ -46,7 +48,7 @@ async def checkout_told(
     state = state_told(["", *notes[1:]], workspace.own_notes)
     files = f"Your checkout is based on these files: {listed(top) or 'none yet'}"
     lines = [files, state.instructions, limit, *await _instructions(workspaces, workspace, paths)]
-    return Told("\n".join(filter(None, lines)), state.data)
+    return FeatureBriefing("\n".join(filter(None, lines)), state.data)
 
 
 async def _instructions(

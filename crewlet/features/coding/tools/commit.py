@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import combinations
 from typing import Final
 
-from crewlet.agents.processes.run import Ended
+from crewlet.agents.processes.run import ProcessResult
 from crewlet.agents.workspaces.pointers import BY_PUSH, Pointer
 from crewlet.features.coding.tools.files import Refusal
 from crewlet.features.coding.tools.shell import Shell, output_of
@@ -146,7 +146,7 @@ async def commit_all(
 
 async def _without_fewest(
     shell: Shell, commit: str, message: str, hooks: Sequence[str]
-) -> tuple[Ended, Sequence[str]] | None:
+) -> tuple[ProcessResult, Sequence[str]] | None:
     """Commit while leaving out as few hooks as possible. Return the result and those hooks.
 
     Git does not say which hook lacks its tool, so all combinations are tried, the smallest first.
@@ -161,7 +161,7 @@ async def _without_fewest(
     return None
 
 
-def _missing_tool(ended: Ended) -> str:
+def _missing_tool(ended: ProcessResult) -> str:
     """Return the error of a hook that could not start its tool, or ''."""
     found = _TOOL_MISSING.search(output_of(ended)) if ended.code == 1 else None
     return found[1] if found else ""

@@ -9,7 +9,7 @@ from typing import Any, Final
 from msgspec import structs
 
 from crewlet.agents.programs.access import works_in_checkout
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.agents.services import agents_of
 from crewlet.agents.trust.insiders import from_insiders
 from crewlet.agents.turn_workspace import (
@@ -135,7 +135,7 @@ class CodingToolSource:
         """Return the result of `told` as one text."""
         return str(await self.told(turn))
 
-    async def told(self, turn: Turn) -> Told:
+    async def told(self, turn: Turn) -> FeatureBriefing:
         """Return what a model or an agent program is told about its checkout.
 
         A program gets no list of files and no AGENTS.md, because it reads those itself.
@@ -143,18 +143,18 @@ class CodingToolSource:
         from crewlet.agents.calls.session import agent_session  # most handlers never need it
 
         if (workspace := open_workspace(turn)) is None:
-            return Told()
+            return FeatureBriefing()
         agents = agents_of(turn)
         spec = _spec_for_tools(turn)
         if _runs_program(turn) and spec is None and not works_in_checkout(turn):
-            return Told()
+            return FeatureBriefing()
         if spec is None or agents is None or agents.workspaces is None:
             closed = [IN_SANDBOX] if _is_sandboxed(turn) else []
             notes = [*closed, *workspace.notes.split("\n")]
             return briefing.state_told(notes, len(closed) + workspace.own_notes)
         session = await agent_session(turn)
         if spec.tools == PRIVATE and not session.insiders:
-            return Told()
+            return FeatureBriefing()
         limit = ""
         if spec.tools == "insiders" and not session.insiders:
             limit = OUTSIDER  # the sentence that tells the model what it may not do

@@ -11,9 +11,9 @@ import structlog
 from msgspec import Struct, structs
 
 from crewlet.agents.job import job_of
-from crewlet.agents.processes.run import Ended
+from crewlet.agents.processes.run import ProcessResult
 from crewlet.agents.services import agents_of
-from crewlet.agents.workspaces.checkout import SET_UP, Checkout, Fetched
+from crewlet.agents.workspaces.checkout import SET_UP, Checkout, FetchedRefs
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.sandbox import toolchains
 from crewlet.agents.workspaces.sandbox.caches import digest_of_packages
@@ -162,7 +162,7 @@ async def _fill_cache(turn: Turn, workspace: Workspace) -> None:
 
 async def _run_on_base(
     turn: Turn, workspace: Workspace, edited: Checkout, script: str, names: Sequence[str] = ()
-) -> tuple[Ended, list[str]]:
+) -> tuple[ProcessResult, list[str]]:
     """Run the script in a checkout without the turn's edits, which is then deleted.
 
     Return how it ended, and those of the paths `names` that were not there afterwards.
@@ -175,7 +175,7 @@ async def _run_on_base(
     async with job.agents.workspaces.scratch(turn.seat.handle, repository) as folder:
         path = folder / "checkout"
         clean = Checkout(path, edited.clone, origin, repository.env, job.spec.is_closed)
-        await clean.create(Fetched(refs=await repository.fetch(), base=base, default=base))
+        await clean.create(FetchedRefs(refs=await repository.fetch(), base=base, default=base))
         (home := folder / "home").mkdir()
         there = structs.replace(workspace, path=path, writable=(path,))
         shell = Shell(structs.replace(job, workspace=there), path, home, workspace.cache)
@@ -186,12 +186,12 @@ async def _run_on_base(
     return ended, missing
 
 
-def _problem(ended: Ended) -> str:
+def _problem(ended: ProcessResult) -> str:
     how = "took too long" if ended.code is None else f"failed with exit {ended.code}"
     return f"`workspace.setup` {how}: {_last(ended)}"
 
 
-def _fix_for(turn: Turn, ended: Ended) -> str:
+def _fix_for(turn: Turn, ended: ProcessResult) -> str:
     """Return advice for the operator on a `setup` that has failed."""
     from crewlet.agents.gateway.closed_doors import socket_advice  # they import httpx2
     from crewlet.agents.gateway.turn_gateway import fix_of_last_refusal
@@ -209,7 +209,7 @@ def _fix_for(turn: Turn, ended: Ended) -> str:
     )
 
 
-async def _run(turn: Turn, shell: Shell, workspace: Workspace, script: str) -> Ended:
+async def _run(turn: Turn, shell: Shell, workspace: Workspace, script: str) -> ProcessResult:
     """Run the script. If it fails, discard the cache of packages and try once more."""
     clock = asyncio.get_running_loop().time
     deadline = clock() + min(SETUP_S, _half_of(turn))
@@ -235,5 +235,5 @@ def _half_of(turn: Turn) -> float:
     return (turn.deadline - agents.clock.now()).total_seconds() / 2
 
 
-def _last(ended: Ended) -> str:
+def _last(ended: ProcessResult) -> str:
     return last_words(output_of(ended), SHOWN_CHARS)

@@ -13,7 +13,7 @@ from crewlet.agents.calls.long_results import call_for
 from crewlet.agents.gateway.relay import request_for
 from crewlet.agents.job import Job, job_of
 from crewlet.agents.processes.environment import absolute_path, child_environment
-from crewlet.agents.processes.run import Ended, run_process
+from crewlet.agents.processes.run import ProcessResult, run_process
 from crewlet.agents.processes.stderr import JAVA_NOISE
 from crewlet.agents.stops.runaway import KILLED, watched
 from crewlet.agents.turn_workspace import sandboxed
@@ -76,7 +76,7 @@ class Shell:
         by: Literal["agent", "setup", "node"] = "agent",
         kept_bytes: int = _KEPT_BYTES,
         expects_more: bool = False,
-    ) -> Ended:
+    ) -> ProcessResult:
         """Run a shell script with these arguments. Its stderr goes to stdout too.
 
         `by` says whose script it is, which decides its PATH. The `agent` finds the checkout's own
@@ -132,7 +132,7 @@ class Shell:
             return structs.replace(ended, code=KILLED, stderr=f"error: {command.note}")
         return ended if by == "node" else self._explained(ended, hidden)
 
-    def _explained(self, ended: Ended, hidden: list[Path]) -> Ended:
+    def _explained(self, ended: ProcessResult, hidden: list[Path]) -> ProcessResult:
         """Add the settings that would open the hosts and paths that the sandbox refused."""
         from crewlet.agents.gateway.closed_doors import explained  # it imports httpx2
 
@@ -143,7 +143,7 @@ class Shell:
         gap = "\n" if output and not output.endswith("\n") else ""
         return structs.replace(ended, tail=ended.tail + f"{gap}{lines}".encode())
 
-    async def git(self, *args: str, timeout_s: float) -> Ended:
+    async def git(self, *args: str, timeout_s: float) -> ProcessResult:
         """Run git in the sandbox, without hooks.
 
         The checkout's git settings are not cleaned first, as they are for the node's own git. So
@@ -153,7 +153,7 @@ class Shell:
         return await self.run(script, *args, timeout_s=timeout_s, by="node")
 
 
-def output_of(ended: Ended) -> str:
+def output_of(ended: ProcessResult) -> str:
     """Return the output without secrets.
 
     A long one keeps its start, and its end with the errors.
@@ -162,7 +162,7 @@ def output_of(ended: Ended) -> str:
     return without_middle(text, ended.dropped) + note
 
 
-def all_output(ended: Ended) -> tuple[str, str]:
+def all_output(ended: ProcessResult) -> tuple[str, str]:
     """Return the kept output with secrets masked, and a note that says so, or ''."""
     if ended.dropped:
         head, head_note = masked(ended.stdout.decode("utf-8", "replace"))

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from msgspec import Struct
 
 from crewlet.agents.conversation.copies import untagged
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.events.bodies import PrefetchSummary
 from crewlet.features.knowledge.learning.events import publish
 from crewlet.framework.feature import Host
@@ -46,7 +46,7 @@ class Opening:
         """`told` as one text."""
         return untagged(str(await self.told(turn)))
 
-    async def told(self, turn: Turn) -> Told:
+    async def told(self, turn: Turn) -> FeatureBriefing:
         """Return all parts for this turn, and record what they show as an event."""
         clock = self._host.clock
         started = clock.monotonic()
@@ -65,4 +65,4 @@ class Opening:
                 ms=round((clock.monotonic() - started) * 1000, 1),
             )
             publish(self._host, body, turn)
-        return Told(instructions, text)
+        return FeatureBriefing(instructions, text)

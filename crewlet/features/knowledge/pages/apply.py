@@ -12,12 +12,12 @@ from crewlet.features.knowledge.pages.records import Link, PageRecord, PurgeReco
 from crewlet.features.knowledge.pages.results import receipt
 from crewlet.features.knowledge.pages.rows import Page
 from crewlet.storage.statelog.corpus import stamp
-from crewlet.storage.statelog.domain import Applied, Rejected, Stored, Tables
+from crewlet.storage.statelog.domain import Applied, Rejected, StoredRecord, Tables
 
 _PUT_PAGE: Final = f"REPLACE INTO page VALUES ({', '.join('?' * len(Page.__struct_fields__))})"
 
 
-def apply(tables: Tables, stored: Stored) -> Applied:
+def apply(tables: Tables, stored: StoredRecord) -> Applied:
     kind = stored.record.kind
     body = stored.record.body
     if kind == records.PAGE:
@@ -31,7 +31,7 @@ def apply(tables: Tables, stored: Stored) -> Applied:
     raise ValueError(f"unknown kind of record: {kind[:64]!r}")
 
 
-def _page(tables: Tables, record: PageRecord, stored: Stored) -> Applied:
+def _page(tables: Tables, record: PageRecord, stored: StoredRecord) -> Applied:
     """Apply a change of one page: update its rows, add a revision, and wake its followers."""
     old = rows.by_id(tables, record.id) or Page(record.id)
     if old.version != record.version:
@@ -82,7 +82,7 @@ def _changes(old: Page, new: Page, record: PageRecord) -> list[str]:
 
 
 def _revise(
-    tables: Tables, old: Page, new: Page, record: PageRecord, stored: Stored
+    tables: Tables, old: Page, new: Page, record: PageRecord, stored: StoredRecord
 ) -> tuple[Page, str]:
     """Write the next version. Return it, and the passage of the text that changed."""
     by = stored.record.by

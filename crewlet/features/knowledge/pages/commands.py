@@ -28,14 +28,21 @@ from crewlet.features.knowledge.pages.records import (
 )
 from crewlet.features.knowledge.pages.results import PagePreview, receipt
 from crewlet.features.knowledge.pages.rows import Page
-from crewlet.storage.statelog.domain import Command, Deciding, Draft, Rejected, Tables, Unchanged
+from crewlet.storage.statelog.domain import (
+    Command,
+    Draft,
+    Rejected,
+    Tables,
+    Unchanged,
+    WriteContext,
+)
 
 
 def _space_scope(tables: Tables, args: SetSpace) -> tuple[str, ...]:
     return (args.key, f"{names.ALL_SPACES}/{args.key}")
 
 
-def _set_space(tables: Tables, args: SetSpace, deciding: Deciding) -> Draft | Unchanged:
+def _set_space(tables: Tables, args: SetSpace, deciding: WriteContext) -> Draft | Unchanged:
     known = tables.one("SELECT unit, lead FROM space WHERE key = ?", (args.key,))
     if known == (args.unit, args.lead):
         return Unchanged({"space": args.key})
@@ -49,7 +56,7 @@ def _create_scope(tables: Tables, args: CreatePage) -> tuple[str, ...]:
     return (title, *_parent_scope(tables, space, args.parent))
 
 
-def _create(tables: Tables, args: CreatePage, deciding: Deciding) -> Draft:
+def _create(tables: Tables, args: CreatePage, deciding: WriteContext) -> Draft:
     page = Page(names.page_id(deciding.op_id))
     space = names.space_key(args.space)
     text = _text(tables, "", args.body)
@@ -75,7 +82,7 @@ def _change_scope(tables: Tables, args: ChangePage) -> tuple[str, ...]:
     return (*paths, *_parent_scope(tables, names.space_key(args.space or page.space), args.parent))
 
 
-def _change(tables: Tables, args: ChangePage, deciding: Deciding) -> Draft | Unchanged:
+def _change(tables: Tables, args: ChangePage, deciding: WriteContext) -> Draft | Unchanged:
     """Return a record with only the fields that differ from the page. None means unchanged."""
     page = rows.require_current(tables, args.page)
     _check_version(page, args)
@@ -237,7 +244,7 @@ def _page_scope(tables: Tables, args: OfPage | MarkDue) -> tuple[str, ...]:
     return rows.scope_of(tables, args.page)
 
 
-def _mark_due(tables: Tables, args: MarkDue, deciding: Deciding) -> Draft | Unchanged:
+def _mark_due(tables: Tables, args: MarkDue, deciding: WriteContext) -> Draft | Unchanged:
     """Mark a page's review as due, unless it is marked, trashed or has another date by now."""
     page = rows.require(tables, args.page)
     if page.trashed or page.review_sent or page.review_by != args.review_by.isoformat():
@@ -245,7 +252,7 @@ def _mark_due(tables: Tables, args: MarkDue, deciding: Deciding) -> Draft | Unch
     return _draft(tables, page, PageRecord(id=page.id, version=page.version, review_due=True))
 
 
-def _purge(tables: Tables, args: OfPage, deciding: Deciding) -> Draft:
+def _purge(tables: Tables, args: OfPage, deciding: WriteContext) -> Draft:
     page = rows.require_current(tables, args.page)
     if not page.trashed:
         raise Rejected("not_trashed", f"{page.address} is not in the trash; trash it first")

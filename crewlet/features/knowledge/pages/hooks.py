@@ -15,7 +15,7 @@ from crewlet.turns.contract.turn import Turn, state_of
 
 if TYPE_CHECKING:  # a company without a space imports neither
     from crewlet.features.knowledge.pages.results import PagePreview
-    from crewlet.framework.domains.parts import Access
+    from crewlet.framework.domains.parts import LogAccess
 
 QUERY_BYTES: Final = 200
 
@@ -25,7 +25,7 @@ class Guard(Protocol):
 
     def applies(self, company: Company) -> bool: ...
 
-    async def check(self, access: Access, page: PagePreview) -> None:
+    async def check(self, access: LogAccess, page: PagePreview) -> None:
         """Raise Rejected to refuse the write."""
 
 

@@ -17,20 +17,20 @@ from crewlet.features.knowledge.pages.arguments import (
 )
 from crewlet.features.knowledge.pages.hooks import Guard, PageHooks, is_person
 from crewlet.features.knowledge.pages.results import KnownNames, PageHits, PageList, PagePreview
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.framework.domains.seats import handle_of, known_handle
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 
 
-async def declare(access: Access) -> None:
+async def declare(access: LogAccess) -> None:
     """Write the spaces of the company file to the log of the pages."""
     for key in access.company.spaces:
         await _declare(access, key)
 
 
-async def create(access: Access, args: CreatePage) -> Written:
+async def create(access: LogAccess, args: CreatePage) -> Written:
     args = _with_handles(access, args)
     space = await _writable_space(access, args.space or _default_space(access))
     new = PagePreview(space=space, title=args.title.strip(), is_top=not args.parent, body=args.body)
@@ -39,7 +39,7 @@ async def create(access: Access, args: CreatePage) -> Written:
     return await access.write(commands.CREATE, replace(args, space=space))
 
 
-async def change(access: Access, args: ChangePage) -> Written:
+async def change(access: LogAccess, args: ChangePage) -> Written:
     args = _with_handles(access, args)
     if args.space is not None:
         await _writable_space(access, args.space)
@@ -51,16 +51,16 @@ async def change(access: Access, args: ChangePage) -> Written:
     return await access.write(commands.CHANGE, args)
 
 
-def _guards(access: Access) -> list[Guard]:
+def _guards(access: LogAccess) -> list[Guard]:
     """Return the checks that other features make before a page is written.
 
-    There are none for an `Access` that a user's program has built itself.
+    There are none for an `LogAccess` that a user's program has built itself.
     """
     hooks = (one for one in access.provided if isinstance(one, PageHooks))
     return [guard for one in hooks for guard in one.guards if guard.applies(access.company)]
 
 
-async def _preview(access: Access, args: ChangePage) -> PagePreview | None:
+async def _preview(access: LogAccess, args: ChangePage) -> PagePreview | None:
     """Return the page as the change would leave it, or None if the change would be rejected.
 
     No error is raised here. The write then gives the reason, or turns out to repeat an earlier one.
@@ -70,12 +70,12 @@ async def _preview(access: Access, args: ChangePage) -> PagePreview | None:
     return None
 
 
-async def _check_reviewer(access: Access) -> None:
+async def _check_reviewer(access: LogAccess) -> None:
     if not is_person(access.by):
         raise Rejected("forbidden", "only a person with a seat, or an admin, can review a page")
 
 
-async def list_pages(access: Access, args: ListPages) -> Answer[PageList]:
+async def list_pages(access: LogAccess, args: ListPages) -> Answer[PageList]:
     await _check_readable(access, args.space)
     company = access.company
     by = access.by
@@ -89,12 +89,12 @@ async def list_pages(access: Access, args: ListPages) -> Answer[PageList]:
     return answer
 
 
-async def search(access: Access, args: SearchPages) -> Answer[PageHits]:
+async def search(access: LogAccess, args: SearchPages) -> Answer[PageHits]:
     await _check_readable(access, args.space)
     return await access.read(questions.SEARCH, args)
 
 
-async def known_names(access: Access, args: Arguments) -> Answer[Any]:
+async def known_names(access: LogAccess, args: Arguments) -> Answer[Any]:
     """Return the names that an import needs: the spaces, the seats, and each role's seat."""
     answer: Answer[Any] = await access.read(questions.SPACE_KEYS, args)
     spaces = sorted({*answer.value, *access.company.spaces})
@@ -104,20 +104,20 @@ async def known_names(access: Access, args: Arguments) -> Answer[Any]:
     return replace(answer, value=KnownNames(spaces, _default_space(access), seats, roles))
 
 
-async def _declare(access: Access, key: str) -> None:
+async def _declare(access: LogAccess, key: str) -> None:
     area = access.company.spaces[key]
     space = SetSpace(key=key, unit=area.unit or "", lead=area.lead or "")
     await access.service.write(commands.SET_SPACE, space, by=Author(name="crewlet", role=SYSTEM))
 
 
-async def _recorded_spaces(access: Access) -> list[str]:
+async def _recorded_spaces(access: LogAccess) -> list[str]:
     answer = await access.service.read(
         questions.SPACE_KEYS, Arguments(), surface="rest", freshness=Freshness()
     )
     return answer.value
 
 
-async def _writable_space(access: Access, text: str) -> str:
+async def _writable_space(access: LogAccess, text: str) -> str:
     """Return the key of a space of the company file, and make sure that the log has it."""
     key = names.space_key(text)
     if key not in access.company.spaces:
@@ -128,7 +128,7 @@ async def _writable_space(access: Access, text: str) -> str:
     return key
 
 
-async def _check_readable(access: Access, text: str) -> None:
+async def _check_readable(access: LogAccess, text: str) -> None:
     """Reject a space that is neither in the company file nor in the log.
 
     A space that has left the company file keeps its pages, and they can still be read.
@@ -138,13 +138,13 @@ async def _check_readable(access: Access, text: str) -> None:
         raise _unknown_space(access, text)
 
 
-def _unknown_space(access: Access, text: str) -> Rejected:
+def _unknown_space(access: LogAccess, text: str) -> Rejected:
     spaces = sorted(access.company.spaces)
     problem = f"there is no space {text!r}" if text else "name a space"
     return Rejected("unknown_space", f"{problem}; the spaces are {', '.join(spaces)}")
 
 
-def _default_space(access: Access) -> str:
+def _default_space(access: LogAccess) -> str:
     """Return the space for a page whose author names none, or ''.
 
     That is the space of the author's nearest unit, or else the company's own or only space.
@@ -155,7 +155,7 @@ def _default_space(access: Access) -> str:
     return company.space_of(access.by.seat) or next(iter(outermost), "")
 
 
-def _with_handles[Write: (CreatePage, ChangePage)](access: Access, args: Write) -> Write:
+def _with_handles[Write: (CreatePage, ChangePage)](access: LogAccess, args: Write) -> Write:
     """Replace each name of a seat by its handle. A seat that has left can still be removed."""
     company = access.company
     by = access.by

@@ -26,7 +26,7 @@ from crewlet.features.knowledge.pages.arguments import (
 )
 from crewlet.features.knowledge.pages.edits import Edit
 from crewlet.features.knowledge.pages.hooks import PageHooks
-from crewlet.framework.domains.parts import Access, DomainTool
+from crewlet.framework.domains.parts import DomainTool, LogAccess
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
 
@@ -87,7 +87,7 @@ class PageWrite(Arguments, frozen=True, kw_only=True):
     note: Annotated[Note, _about("One line on why, for the history.")] = ""
 
 
-async def _get(access: Access, args: PageGet) -> Answer[Any]:
+async def _get(access: LogAccess, args: PageGet) -> Answer[Any]:
     page = args.page
     version = args.version
     if args.diff_from is not None:
@@ -105,19 +105,19 @@ async def _get(access: Access, args: PageGet) -> Answer[Any]:
     return answer
 
 
-async def _search(access: Access, args: PageQuery) -> Answer[Any]:
+async def _search(access: LogAccess, args: PageQuery) -> Answer[Any]:
     answer = await operations.search(access, SearchPages(**asdict(args)))
     hits = {hit.id: hit.page for hit in answer.value.hits}
     access.use(PageHooks).read(access.turn, "search", hits, args.query)
     return answer
 
 
-async def _list(access: Access, args: PageList) -> Answer[Any]:
+async def _list(access: LogAccess, args: PageList) -> Answer[Any]:
     fields = {name: getattr(args, name) for name in args.__struct_fields__}
     return await operations.list_pages(access, ListPages(**fields, limit=LISTED))
 
 
-async def _write(access: Access, args: PageWrite) -> Written:
+async def _write(access: LogAccess, args: PageWrite) -> Written:
     followers = None
     if args.follow is not None:
         if not access.by.seat:

@@ -15,7 +15,7 @@ from crewlet.features.knowledge.skills import skill_file
 from crewlet.features.knowledge.skills.folder import SKILL_MD, is_reference
 from crewlet.features.knowledge.skills.shelf import Library, checked, refusals
 from crewlet.features.knowledge.skills.skill_file import SEATS, BadSkill, SkillFile
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.framework.feature import Host
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.domain import Rejected
@@ -33,7 +33,7 @@ class Editor:
         self._host = host
         self._library = library
 
-    async def check(self, access: Access, page: PagePreview) -> None:
+    async def check(self, access: LogAccess, page: PagePreview) -> None:
         """Raise Rejected if a write would break the rules of the space of skills.
 
         It is called before each write of any page. Raises ReadRefused too.
@@ -61,7 +61,7 @@ class Editor:
         host = self._host
         space = self._host.company().skill_space
         hooks = [host.use(PageHooks)]
-        access = Access(service=host.state_logs, company=host.company(), by=by, provided=hooks)
+        access = LogAccess(service=host.state_logs, company=host.company(), by=by, provided=hooks)
         with refusals():
             if file == SKILL_MD:
                 skill = (await self._library.current(exact=True)).get(name)

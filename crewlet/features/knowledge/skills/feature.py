@@ -20,7 +20,7 @@ from crewlet.turns.contract.turn import Turn
 if TYPE_CHECKING:
     from crewlet.features.knowledge.pages.results import PagePreview
     from crewlet.features.knowledge.skills.service import Service
-    from crewlet.framework.domains.parts import Access
+    from crewlet.framework.domains.parts import LogAccess
 
 SKILL_LOAD: Final = Tool(
     name="skill_load",
@@ -79,7 +79,7 @@ class Skills:
     def applies(self, company: Company) -> bool:
         return bool(company.skill_space)
 
-    async def check(self, access: Access, page: PagePreview) -> None:
+    async def check(self, access: LogAccess, page: PagePreview) -> None:
         await self._service.editor.check(access, page)
 
     async def catalogue(self, turn: Turn) -> Part:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from actors.delivery import Defer
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.agents.tasks import continued_task
 from crewlet.agents.turn_workspace import has_workspace, spec_of, workspace_for
 from crewlet.agents.workspaces.git import GitFailed
@@ -225,14 +225,14 @@ class CheckHooks:
             if (landing.waits_for or landing.state == "waiting") and not landing.in_turn
         ]
 
-    async def text(self, turn: Turn) -> Told:
+    async def text(self, turn: Turn) -> FeatureBriefing:
         """Return the part of the turn's briefing that explains checks and merges."""
         if state_of(turn).reviews:
             from crewlet.features.landing.checks.turn import reviewer
 
             return await reviewer.told(self._host, turn)
         if (spec := self._spec_of(turn)) is None or not spec.check or state_of(turn).tool_limit:
-            return Told()
+            return FeatureBriefing()
         landings = self._controller_of(turn).landings.values()
         own = [
             landing for landing in landings if landing.source.conversation == conversation_of(turn)
@@ -261,7 +261,7 @@ class CheckHooks:
         if consent.instructions:
             rules.append(sentences.INSTRUCTED)
         facts = (state_of(turn).taken_out, sentences.instructed(consent.instructions))
-        return Told(" ".join(rules), "\n\n".join(filter(None, facts)))
+        return FeatureBriefing(" ".join(rules), "\n\n".join(filter(None, facts)))
 
     async def _hint_for(self, turn: Turn) -> list[str]:
         """Return a list with one sentence that quotes the node's hint on this item, if any.

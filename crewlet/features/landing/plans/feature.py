@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Final, override
 
 from actors.admin import Caller
 from actors.delivery import Defer
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.common.chores import Chore
 from crewlet.company import Company
 from crewlet.events.bodies.tasks import Giver
@@ -77,9 +77,9 @@ async def _skip_unlimited(host: Host, work: PendingTurn) -> Defer | None:
     return await limits.skip_if_waiting(host, work, why)
 
 
-async def _told(host: Host, turn: Turn) -> Told:
+async def _told(host: Host, turn: Turn) -> FeatureBriefing:
     if not state_of(turn).plan:
-        return Told()
+        return FeatureBriefing()
     from crewlet.features.landing.plans import limits
 
     return await limits.told(host, turn)

@@ -8,7 +8,7 @@ from typing import Final
 
 from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Defer, FreeDefer
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import CrewletError
 from crewlet.features.work.tracker.lookup import item_of
@@ -96,16 +96,16 @@ async def skip_if_waiting(host: Host, work: PendingTurn, why: str) -> Defer | No
     return None
 
 
-async def told(host: Host, turn: Turn) -> Told:
+async def told(host: Host, turn: Turn) -> FeatureBriefing:
     """Return what a model is told in a turn that works for a plan."""
     state = state_of(turn)
     item = turn.work_item or state.helped_item
     assert item is not None
     found = await _membership(host, item.id)
     if state.tool_limit is None:
-        return Told(_ACCEPTED.format(goal=found.goal))
+        return FeatureBriefing(_ACCEPTED.format(goal=found.goal))
     text = _TO_PLAN if item_of(turn) == found.goal else _TO_HELP
-    return Told(text.format(key=item.id, goal=found.goal, no_work=_NO_WORK))
+    return FeatureBriefing(text.format(key=item.id, goal=found.goal, no_work=_NO_WORK))
 
 
 async def _membership(

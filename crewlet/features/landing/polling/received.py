@@ -15,7 +15,7 @@ import msgspec
 
 from actors.admin import Refused
 from crewlet import topics
-from crewlet.broker.retained import Retaining
+from crewlet.broker.retained import RetainsEvents
 from crewlet.events import types
 from crewlet.features.landing.polling.deliveries import Delivery, seconds
 from crewlet.features.landing.polling.poller import OVERLAP_S
@@ -127,7 +127,7 @@ class ReceivedWebhooks:
         """
         host = self._host
         events: list[bytes] = []
-        if isinstance(host.broker, Retaining):
+        if isinstance(host.broker, RetainsEvents):
             async for page in host.broker.retained(topics.event(types.INBOUND_DELIVERY), since):
                 events = [*events, *page][-MOST:]
         wanted = EventsArgs(type=types.INBOUND_DELIVERY, source=self._source.name, since=since)

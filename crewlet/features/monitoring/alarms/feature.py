@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from actors.admin import Caller, Refused
 from actors.ports import BrokerError
 from crewlet.broker.health import trouble_of
-from crewlet.broker.replication import Replicated
+from crewlet.broker.replication import SupportsReplication
 from crewlet.common.chores import Chore
 from crewlet.errors import StoreUnavailable
 from crewlet.features.monitoring.alarms import Alarm, rules
@@ -64,7 +64,7 @@ class NodeAlarms:
 
         return Survey(self.host)
 
-    async def look_at_replicas(self, broker: Replicated) -> None:
+    async def look_at_replicas(self, broker: SupportsReplication) -> None:
         """Note which servers of the broker's cluster are missing or behind."""
         with suppress(BrokerError, StoreUnavailable, TimeoutError):  # usual during an election
             found = await broker.replication()
@@ -110,7 +110,7 @@ VERBS: Final = Verbs[NodeAlarms]()
 
 async def setup(host: Host) -> Parts:
     alarms = NodeAlarms(host)
-    if host.settings.stream.replicas > 1 and isinstance(host.broker, Replicated):
+    if host.settings.stream.replicas > 1 and isinstance(host.broker, SupportsReplication):
         look = partial(alarms.look_at_replicas, host.broker)
         host.chores.start(Chore("replicas", look, LOOK_S, first_s=LOOK_S), host.closers)
     return Parts(verbs=VERBS.bound(alarms) | ROW_VERBS.bound(host), provides=(alarms,))

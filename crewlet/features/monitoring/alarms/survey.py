@@ -17,8 +17,8 @@ from crewlet import topics
 from crewlet.broker.coordination.unreadable import still_unreadable
 from crewlet.broker.dead_letter_reads import (
     Counts,
+    LetterCursor,
     LetterHead,
-    Place,
     count_letters,
     last_letter,
     letter_heads,
@@ -78,7 +78,7 @@ class Survey:
         self._vitals = host.vitals
         self._dead: DeadLetters | None = None
         # The counts of dead letters and the last one's position, when `_dead` was computed.
-        self._counted: tuple[Counts, Place | None] | None = None
+        self._counted: tuple[Counts, LetterCursor | None] | None = None
 
     async def mail(self) -> Mail | None:
         """Return the counts of all inboxes; None if the broker does not answer."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from actors.admin import Caller, Refused
 from crewlet.company import Company
 from crewlet.errors import NodeRefused
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.framework.domains.verbs import refused
 from crewlet.framework.feature import Host
 from crewlet.framework.people import Lookup, Person, Teammate, Visitor
@@ -132,9 +132,9 @@ class Directory:
             self._cache = {}
         return self._cache
 
-    def _access(self, surface: Surface, name: str) -> Access:
+    def _access(self, surface: Surface, name: str) -> LogAccess:
         by = Author(name=name, role=SYSTEM)
-        return Access(service=self._service, company=self._company(), by=by, surface=surface)
+        return LogAccess(service=self._service, company=self._company(), by=by, surface=surface)
 
 
 @contextmanager

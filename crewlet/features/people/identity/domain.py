@@ -17,13 +17,13 @@ from crewlet.framework.people import Person
 from crewlet.storage.statelog.domain import (
     Applied,
     Command,
-    Deciding,
     Domain,
     Draft,
     Question,
-    Stored,
+    StoredRecord,
     Tables,
     Unchanged,
+    WriteContext,
 )
 
 NAME: Final = "iam"
@@ -57,7 +57,7 @@ def _command(kind: str) -> Command[Any]:
     """Build the command of one kind. It writes a record only if the rule finds an effect."""
     args_type, rule = _KINDS[kind]
 
-    def decide(tables: Tables, args: Any, deciding: Deciding) -> Draft | Unchanged:
+    def decide(tables: Tables, args: Any, deciding: WriteContext) -> Draft | Unchanged:
         effects = [] if _is_barred(tables, args) else rule(tables, args, deciding.op_id)
         if effects or _ends_adoption(tables, args):
             return Draft(kind=kind, id=getattr(args, "login", "") or "all", scope=SCOPE, body=args)
@@ -66,7 +66,7 @@ def _command(kind: str) -> Command[Any]:
     return Command(NAME, kind, args_type, _scope, decide)
 
 
-def apply(tables: Tables, stored: Stored) -> Applied:
+def apply(tables: Tables, stored: StoredRecord) -> Applied:
     """Apply one record: save or delete the people that it affects, and add to the audit trail."""
     record = stored.record
     args_type, rule = _KINDS[record.kind]
@@ -100,7 +100,7 @@ def _ends_adoption(tables: Tables, args: object) -> bool:
     return isinstance(args, arguments.Adopt) and args.last and not rows.is_adopted(tables)
 
 
-def _add_to_trail(tables: Tables, effect: Effect, stored: Stored) -> None:
+def _add_to_trail(tables: Tables, effect: Effect, stored: StoredRecord) -> None:
     (number,) = tables.all("SELECT coalesce(max(number), 0) + 1 FROM trail")[0]
     changes = msgspec.json.encode(effect.changes()).decode()
     who = (stored.record.by.name, effect.login)

@@ -9,7 +9,7 @@ from crewlet.features.people.identity.arguments import AddPerson, Find
 from crewlet.features.people.team.changes import Change
 from crewlet.features.people.team.editor import Edit, Editor
 from crewlet.framework.domains.calls import author_of
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.framework.feature import Host
 from crewlet.framework.people import Teammate
 
@@ -37,7 +37,7 @@ async def add(host: Host, new: Teammate, caller: Caller) -> list[str]:
     if hire is not None:
         await editor.edit(replace(hire, dry_run=True), caller.user)
 
-    access = Access(service=host.state_logs, company=company, by=author_of(company, caller))
+    access = LogAccess(service=host.state_logs, company=company, by=author_of(company, caller))
     known = (await access.read(domain.FIND, Find(by="login", value=new.login))).value.person
     if known is None:
         person = AddPerson(login=new.login, role=new.role, seat=handle, email=new.email)

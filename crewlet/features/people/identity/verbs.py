@@ -17,7 +17,7 @@ from crewlet.features.people.identity.arguments import (
     ListPeople,
     PeoplePage,
 )
-from crewlet.framework.domains.parts import Access, DomainParts, Run, read_verb
+from crewlet.framework.domains.parts import DomainParts, LogAccess, Run, read_verb
 from crewlet.framework.operation import KNOWN, SHOWN, Nothing, Operation
 from crewlet.framework.people import Person, Role, is_admin
 from crewlet.storage.statelog.answers import Answer, Written
@@ -28,7 +28,7 @@ ADOPTED_AT_ONCE: Final = 50
 """How many people fit into one record, even with the longest handles and addresses."""
 
 
-async def adopt_seats(access: Access) -> None:
+async def adopt_seats(access: LogAccess) -> None:
     """Add a person for each human seat, once in the life of the log."""
     if (await access.read(domain.FIND, Find(by="login", value=""))).value.adopted:
         return
@@ -50,7 +50,7 @@ async def adopt_seats(access: Access) -> None:
             raise WriteRefused("behind", "the people of the human seats are not applied yet")
 
 
-async def all_people(access: Access) -> list[Person]:
+async def all_people(access: LogAccess) -> list[Person]:
     people: list[Person] = []
     after: str | None = ""
     while after is not None:
@@ -60,11 +60,11 @@ async def all_people(access: Access) -> list[Person]:
     return people
 
 
-async def held_seats(access: Access) -> HeldSeats:
+async def held_seats(access: LogAccess) -> HeldSeats:
     return (await access.read(domain.SEATS, Nothing())).value
 
 
-def _check_seat(access: Access, handle: object) -> None:
+def _check_seat(access: LogAccess, handle: object) -> None:
     """Raise Rejected if `handle` is given and is not a human seat of the company."""
     humans = [seat.handle for seat in access.company.seats if not seat.is_agent]
     if isinstance(handle, str) and handle and handle not in humans:
@@ -74,7 +74,7 @@ def _check_seat(access: Access, handle: object) -> None:
 
 
 def _read(about: str, path: str, question: Question[Any, Any], role: Role) -> Operation[Run]:
-    async def ask(access: Access, args: Any) -> Answer[Any]:
+    async def ask(access: LogAccess, args: Any) -> Answer[Any]:
         answer = await access.read(question, args)
         return replace(answer, value=_shown_to(access.caller, answer.value))
 
@@ -92,7 +92,7 @@ def _shown_to(caller: Caller | None, value: object) -> object:
 
 
 def _write(about: str, route: str, command: Command[Any]) -> Operation[Run]:
-    async def write(access: Access, args: Any) -> Written:
+    async def write(access: LogAccess, args: Any) -> Written:
         _check_seat(access, getattr(args, "seat", None))
         if command in (domain.CHANGE, domain.REMOVE):
             return await _write_and_warn(access, command, args)
@@ -103,7 +103,7 @@ def _write(about: str, route: str, command: Command[Any]) -> Operation[Run]:
     )
 
 
-async def _write_and_warn(access: Access, command: Command[Any], args: Any) -> Written:
+async def _write_and_warn(access: LogAccess, command: Command[Any], args: Any) -> Written:
     """Change or remove a person, and add warnings about the approvals that they leave behind.
 
     If the reads for the warnings fail, the write is made anyway: an admin must be able to end

@@ -10,12 +10,12 @@ If tools are withheld, the model is told in that turn, and a person once for eac
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.agents.trust.insiders import from_insiders
 from crewlet.features.people.outsiders.first_time import FirstTimes
 from crewlet.features.work.tracker.lookup import strangers_copy
 from crewlet.framework.feature import Host, Parts
-from crewlet.framework.retrying import Retrying
+from crewlet.framework.retrying import BackgroundRetrier
 from crewlet.sources.native import TRACKER
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn, state_of
@@ -25,7 +25,7 @@ from crewlet.turns.messages.outsiders import GUESTS_TOOLS, withheld_in
 
 async def setup(host: Host) -> Parts:
     first_times = FirstTimes(host)
-    retrying = Retrying("tools-withheld", host.closers)
+    retrying = BackgroundRetrier("tools-withheld", host.closers)
 
     async def limit_tools(call: Call, turn: Turn) -> Outcome | Stopped:
         state = state_of(turn)
@@ -66,11 +66,11 @@ class _CopyLimit:
         return GUESTS_TOOLS if self._is_copy else await self._earlier()
 
 
-async def _told(turn: Turn) -> Told:
+async def _told(turn: Turn) -> FeatureBriefing:
     """Tell the model which tools are withheld in this turn, if any."""
     if not (text := withheld_in(state_of(turn))):
-        return Told()
-    return Told(
+        return FeatureBriefing()
+    return FeatureBriefing(
         f"Some {text}. If the task needs them, say so, and do not guess. "
         "An operator can open them with these keys of the company file."
     )

@@ -14,7 +14,7 @@ from typing import Final
 
 from msgspec import Struct, field, structs
 
-from crewlet.agents.ports import Amount, Unfinished
+from crewlet.agents.ports import Amount, UnfinishedRequest
 from crewlet.agents.ports import amount_of as amount_of
 from crewlet.company.sections.budget import Budget, Limit, Period
 from crewlet.events.phases import Round, summed_by_model
@@ -68,7 +68,7 @@ class AccountReservation(Struct, frozen=True, omit_defaults=True):
     expires: datetime
     seat: str
     spender: Spender | None = None
-    unfinished: Unfinished | None = None
+    unfinished: UnfinishedRequest | None = None
     publishes: bool = False
 
 

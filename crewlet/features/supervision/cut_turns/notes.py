@@ -7,7 +7,7 @@ from functools import partial
 
 from crewlet.events import Event, types
 from crewlet.framework.feature import Host
-from crewlet.framework.retrying import Retrying
+from crewlet.framework.retrying import BackgroundRetrier
 from crewlet.framework.unfinished import Start, UnfinishedStore, UnfinishedTask
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import NodeTurnContext, node_context
@@ -21,7 +21,7 @@ class EarlierNotes:
     def __init__(self, host: Host, saved: SavedNotes) -> None:
         self._host = host
         self._saved = saved
-        self._retrying = Retrying("note-fate", host.closers)
+        self._retrying = BackgroundRetrier("note-fate", host.closers)
 
     async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
         """Restore the turn's stored notes, and then run it.

@@ -19,7 +19,7 @@ from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, conve
 from crewlet.features.work.wakes.singleton import WakeSingleton
 from crewlet.framework.feature import Host, Parts
 from crewlet.framework.merge_states import Effect, MergeState, MergeStates
-from crewlet.framework.retrying import Retrying
+from crewlet.framework.retrying import BackgroundRetrier
 from crewlet.inbound.acts import act_of
 from crewlet.sources.chats import CHATS
 from crewlet.sources.native import TRACKER, Delivery
@@ -56,7 +56,7 @@ class NodeStates(MergeStates):
         self._states: States | None = None
         self.changed = asyncio.Event()
         self.revised = asyncio.Event()
-        self._posting = Retrying("merge-effect", host.closers)
+        self._posting = BackgroundRetrier("merge-effect", host.closers)
         self._answered: deque[str] = deque(maxlen=REMEMBERED)
 
     def _in_use(self) -> States | None:

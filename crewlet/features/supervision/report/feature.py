@@ -18,7 +18,7 @@ from crewlet.features.supervision.report.results import CompanyReport, ReportArg
 from crewlet.framework.domains.calls import author_of
 from crewlet.framework.feature import Host, Parts, Singleton
 from crewlet.framework.operation import KNOWN, SHOWN, Rows, Verbs
-from crewlet.framework.retrying import Retrying
+from crewlet.framework.retrying import BackgroundRetrier
 from crewlet.framework.todo import Todo
 from crewlet.turns.ending import Ending
 from crewlet.turns.hooks import TurnHooks
@@ -29,7 +29,7 @@ VERBS: Final = Verbs[Host]()
 async def setup(host: Host) -> Parts:
     tasks = Tasks()
     host.closers.push_async_callback(tasks.stop, 0)
-    retrying = Retrying("unfinished-task", host.closers)
+    retrying = BackgroundRetrier("unfinished-task", host.closers)
 
     async def ended(ending: Ending) -> None:
         """Note how a task has ended, so that the report can list it if it is unfinished."""

@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol, runtime_checkable
 from crewlet.features.work.tracker.arguments import Purge
 from crewlet.features.work.tracker.items import by_key, check_version
 from crewlet.features.work.tracker.schema import NAME
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.storage.statelog.domain import Question, Tables
 
 _LINK: Final = re.compile(r"\]\(#/artifacts/([0-9a-f]{16})\)")
@@ -24,13 +24,13 @@ class Attachments(Protocol):
     """Stores the files that people attach to items."""
 
     async def shown(
-        self, access: Access, ids: Sequence[str], offset: int = 0
+        self, access: LogAccess, ids: Sequence[str], offset: int = 0
     ) -> dict[str, Any]: ...
 
-    async def purge(self, access: Access, item: Purge) -> None: ...
+    async def purge(self, access: LogAccess, item: Purge) -> None: ...
 
 
-def attachments_of(access: Access) -> Attachments | None:
+def attachments_of(access: LogAccess) -> Attachments | None:
     stores = (one for one in access.provided if isinstance(one, Attachments))
     return next(stores, None) if access.company.artifacts else None
 

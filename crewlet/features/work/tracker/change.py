@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from crewlet.features.work.tracker.items import Item, save
 from crewlet.features.work.tracker.records import CommentRecord
 from crewlet.features.work.tracker.schema import packed
-from crewlet.storage.statelog.domain import Stored, Tables
+from crewlet.storage.statelog.domain import StoredRecord, Tables
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 
 
@@ -33,7 +33,7 @@ class Change:
     """
 
     item: Item
-    stored: Stored
+    stored: StoredRecord
     created: bool = False
     fields: dict[str, tuple[str, str]] = field(default_factory=dict)
     mentions: tuple[str, ...] = ()

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from actors.delivery import ReceivedMessage
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.features.work.tracker.agents.briefing import item_told
 from crewlet.features.work.tracker.agents.earlier_comments import earlier_comments
@@ -75,7 +75,7 @@ async def setup(host: Host) -> Parts:
 
         return await priorities.head_starts(host.state_logs, waiting)
 
-    async def told(turn: Turn) -> Told:
+    async def told(turn: Turn) -> FeatureBriefing:
         """Return what the turn is told about its item: whom to ask, and the related items."""
         people: tuple[str, ...] = ()
         around = None

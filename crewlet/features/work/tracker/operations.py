@@ -1,6 +1,6 @@
 """What the tracker's verbs and tools do: check names against the company, then read or write.
 
-`Access` says who calls: a person, an assistant, or a seat's turn. A write's result may get a
+`LogAccess` says who calls: a person, an assistant, or a seat's turn. A write's result may get a
 `note`, which tells the caller of an effect that it may not expect.
 """
 
@@ -71,7 +71,7 @@ from crewlet.features.work.tracker.writes.commands import (
 )
 from crewlet.features.work.tracker.writes.lineage import about_open_parts, for_new_item
 from crewlet.framework.consent import consents_among
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.framework.domains.seats import (
     handle_of,
     is_agent_or_program,
@@ -98,7 +98,7 @@ CLOSES_UNHEARD: Final = (
 WAITS_FOR_PLAN: Final = "It is a part of a plan, and begins only after a person's yes to that."
 
 
-async def list_items(access: Access, args: ListItems) -> Answer[Listing]:
+async def list_items(access: LogAccess, args: ListItems) -> Answer[Listing]:
     """List or search items. An unknown seat or project is an error only if nothing is found.
 
     So a seat that has left the company can be named for as long as it has items.
@@ -121,22 +121,22 @@ async def list_items(access: Access, args: ListItems) -> Answer[Listing]:
     return answer
 
 
-async def show(access: Access, args: Show) -> Answer[Detail]:
+async def show(access: LogAccess, args: Show) -> Answer[Detail]:
     return await access.read(SHOW, args)
 
 
-async def history(access: Access, args: ItemHistory) -> Answer[History]:
+async def history(access: LogAccess, args: ItemHistory) -> Answer[History]:
     return await access.read(HISTORY, args)
 
 
-async def changes(access: Access, args: Changes) -> Answer[History]:
+async def changes(access: LogAccess, args: Changes) -> Answer[History]:
     answer = await access.read(CHANGES, args)
     if args.project and not answer.value.changes and not args.since:
         await _check_readable(access, args.project)
     return answer
 
 
-async def load(access: Access, args: LoadOf) -> Answer[Load]:
+async def load(access: LogAccess, args: LoadOf) -> Answer[Load]:
     answer = await access.read(LOAD, args)
     if args.project and not answer.value.seats:
         await _check_readable(access, args.project)
@@ -145,7 +145,7 @@ async def load(access: Access, args: LoadOf) -> Answer[Load]:
     return replace(answer, value=replace(answer.value, projects=projects))
 
 
-async def list_projects(access: Access, args: Arguments) -> Answer[Projects]:
+async def list_projects(access: LogAccess, args: Arguments) -> Answer[Projects]:
     """Return the projects of the company file, and those that have left it and had items."""
     answer = await access.read(PROJECTS, args)
     found = {one.key: one for one in answer.value.projects}
@@ -155,7 +155,7 @@ async def list_projects(access: Access, args: Arguments) -> Answer[Projects]:
     return replace(answer, value=Projects([found[key] for key in sorted(found)]))
 
 
-async def create(access: Access, args: Create) -> Written:
+async def create(access: LogAccess, args: Create) -> Written:
     """File an item. Without a project, it goes to its parent's or to the author's default one."""
     company = access.company
     by = access.by
@@ -196,7 +196,7 @@ def _about_wakes(item: CreateItem, author: str) -> str:
     return "" if item.parent else CLOSES_UNHEARD
 
 
-async def update(access: Access, args: Update) -> Written:
+async def update(access: LogAccess, args: Update) -> Written:
     """Change an item. A seat's change of state may first have to pass a check."""
     company = access.company
     by = access.by
@@ -234,7 +234,7 @@ async def update(access: Access, args: Update) -> Written:
     return _noted(access, written)
 
 
-async def _take_if_free(access: Access, parent: str | None) -> None:
+async def _take_if_free(access: LogAccess, parent: str | None) -> None:
     """Assign the item `parent` to the model that adds a part to it, if it has no assignee.
 
     Otherwise no seat would be woken when its parts have closed.
@@ -246,14 +246,14 @@ async def _take_if_free(access: Access, parent: str | None) -> None:
             await access.service.write(UPDATE, take, by=access.by)
 
 
-def _is_model(access: Access) -> bool:
+def _is_model(access: LogAccess) -> bool:
     """Whether a model or an agent program makes this call, in a turn."""
     if (turn := access.turn) is None:
         return False
     return is_agent_or_program(access.company, turn.seat.handle, runs_model(turn))
 
 
-def _gate_of(access: Access) -> StateGate | None:
+def _gate_of(access: LogAccess) -> StateGate | None:
     """Return the gate that checks a seat's changes of state, such as to `done`.
 
     None if there is no gate, or if the call is not from a turn: people's changes are not checked.
@@ -262,7 +262,7 @@ def _gate_of(access: Access) -> StateGate | None:
     return None if access.turn is None else next(gates, None)
 
 
-async def _write_or_claim(access: Access, args: UpdateItem) -> Written:
+async def _write_or_claim(access: LogAccess, args: UpdateItem) -> Written:
     """Write an update, but keep back a new state that must first pass a check.
 
     When an agent sets its item to `done`, the gate may put that off, as when the item's branch must
@@ -284,13 +284,13 @@ async def _write_or_claim(access: Access, args: UpdateItem) -> Written:
     return _with_note(written, note)
 
 
-async def _write_update(access: Access, args: UpdateItem) -> Written:
+async def _write_update(access: LogAccess, args: UpdateItem) -> Written:
     if _is_model(access):
         return await access.write(UPDATE, replace(args, by_model=True))
     return await access.write(UPDATE, args)
 
 
-async def comment(access: Access, args: Comment) -> Written:
+async def comment(access: LogAccess, args: Comment) -> Written:
     checked = AddComment(**asdict(args), mentions=mentioned(access.company, (args.text,)))
     checked.ask = args.ask and _asked(access, args.ask)
     await plan_checks.check_question(access, checked.key, checked.ask or "")
@@ -299,7 +299,7 @@ async def comment(access: Access, args: Comment) -> Written:
 
 
 async def _giver(
-    access: Access, args: CreateItem | UpdateItem | AddComment, assignee: str, key: str = ""
+    access: LogAccess, args: CreateItem | UpdateItem | AddComment, assignee: str, key: str = ""
 ) -> Giver | None:
     """Return the approver who sets `automerge` with this write, or None if it is not set.
 
@@ -312,7 +312,7 @@ async def _giver(
     return await consents_among(access.provided).giver(access.caller, handle=assignee, key=key)
 
 
-async def _with_automerge(access: Access, written: Written, giver: Giver | None) -> Written:
+async def _with_automerge(access: LogAccess, written: Written, giver: Giver | None) -> Written:
     """Record the `automerge` of `giver` on the item, once the write is known to have succeeded."""
     if giver is None:
         return written
@@ -323,7 +323,7 @@ async def _with_automerge(access: Access, written: Written, giver: Giver | None)
     return replace(written, result={**written.result, "automerge": giver.name})
 
 
-async def _write_comment(access: Access, checked: AddComment) -> Written:
+async def _write_comment(access: LogAccess, checked: AddComment) -> Written:
     """Add a comment. If the question that it should answer stays open, say so in a note."""
     if await _is_reply(access, checked):
         return await access.write(ADD_COMMENT, replace(checked, replies=True))
@@ -343,7 +343,7 @@ def _with_note(written: Written, note: str) -> Written:
     return replace(written, result={**written.result, "note": note}) if note else written
 
 
-async def _check_not_asked(access: Access, args: AddComment) -> None:
+async def _check_not_asked(access: LogAccess, args: AddComment) -> None:
     """Refuse a model's question if it has asked the same one, and that is still open."""
     if args.ask and _is_model(access):
         item = await _as_known(access, Show(key=args.key))
@@ -352,7 +352,7 @@ async def _check_not_asked(access: Access, args: AddComment) -> None:
             raise Rejected("invalid", why)
 
 
-async def _person_in_whose_place(access: Access, args: AddComment) -> str:
+async def _person_in_whose_place(access: LogAccess, args: AddComment) -> str:
     """Return whose open question a seat is about to answer in their place, or ''.
 
     Only a question to a person, or a review asked of another seat, is protected like this.
@@ -367,7 +367,7 @@ async def _person_in_whose_place(access: Access, args: AddComment) -> str:
     return ""
 
 
-async def _is_reply(access: Access, args: AddComment) -> bool:
+async def _is_reply(access: LogAccess, args: AddComment) -> bool:
     """Whether this is a person's plain comment on an agent's item that mentions no one else.
 
     Such a comment answers the agent's open question, as a reply in a chat does.
@@ -381,7 +381,7 @@ async def _is_reply(access: Access, args: AddComment) -> bool:
     return is_agent_or_program(access.company, assignee) and set(args.mentions) <= {assignee}
 
 
-async def _open_options(access: Access, args: Comment) -> tuple[str, ...]:
+async def _open_options(access: LogAccess, args: Comment) -> tuple[str, ...]:
     """Return the choices of the question that the comment answers, if it is still open."""
     after = (args.answers or 0) + 1
     item = await _as_known(access, Show(key=args.key, comments=1, comments_before=after))
@@ -389,7 +389,7 @@ async def _open_options(access: Access, args: Comment) -> tuple[str, ...]:
     return questions[0].options if questions else ()
 
 
-async def _as_known(access: Access, args: Show) -> Detail | None:
+async def _as_known(access: LogAccess, args: Show) -> Detail | None:
     """Read an item without waiting for the newest state. Return None if it cannot be read.
 
     This serves checks beside a write, which must not fail because of them.
@@ -401,7 +401,7 @@ async def _as_known(access: Access, args: Show) -> Detail | None:
         return None
 
 
-async def purge(access: Access, args: Purge) -> Written:
+async def purge(access: LogAccess, args: Purge) -> Written:
     """Delete an item for good, with its attachments and the agents' conversations about it.
 
     The attachments go first, while the item still names them, so that an interrupted purge can be
@@ -425,13 +425,13 @@ async def purge(access: Access, args: Purge) -> Written:
     return written
 
 
-async def _erase_conversations(access: Access, keys: set[str]) -> None:
+async def _erase_conversations(access: LogAccess, keys: set[str]) -> None:
     for conversations in (one for one in access.provided if isinstance(one, ItemConversations)):
         for key in sorted(keys):
             await conversations.erase(key, access.by.name)
 
 
-def _noted(access: Access, written: Written) -> Written:
+def _noted(access: LogAccess, written: Written) -> Written:
     """Note in the turn's state that it has written to this item, and return `written`.
 
     A turn that no item woke is charged to the item that it wrote to, if there is only one.
@@ -443,12 +443,12 @@ def _noted(access: Access, written: Written) -> Written:
     return written
 
 
-async def _check_may_budget(access: Access) -> None:
+async def _check_may_budget(access: LogAccess) -> None:
     if access.by.role == SEAT:
         raise Rejected("people_only", "only a person sets the budget of an item")
 
 
-async def _check_readable(access: Access, key: str) -> None:
+async def _check_readable(access: LogAccess, key: str) -> None:
     """Refuse a project that is neither in the company file nor has ever had an item."""
     if key not in access.company.projects:
         recorded = (await access.read(PROJECTS, Arguments())).value.projects
@@ -456,7 +456,7 @@ async def _check_readable(access: Access, key: str) -> None:
             check_project(access.company, key)
 
 
-def _asked(access: Access, name: str) -> str:
+def _asked(access: LogAccess, name: str) -> str:
     """Return the handle of the seat that a question is for. A seat may not ask itself."""
     handle = handle_of(access.company, name, access.by)
     # A script or an assistant acts in a person's name, and may have a question for that person.

@@ -174,7 +174,7 @@ class WakeFeed:
             return sent, max(left_s, AGAIN_S)
         # The router makes this delivery, which has no changes, a dead letter that can be replayed.
         await self._publish(Delivery(position=str(retained)), appended)
-        self._through = retained.mark
+        self._through = retained.offset
         return True, 0.0
 
     async def _delivery_of(self, replica: Replica, row: StoredWakes) -> Delivery:

@@ -43,7 +43,7 @@ from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.position import Offset, Position
 from crewlet.storage.statelog.progress import Progress
 from crewlet.storage.statelog.reads import Health, Mode
-from crewlet.storage.statelog.schema import Checkpoint, Reading, UnusableFile
+from crewlet.storage.statelog.schema import Checkpoint, ReadTables, UnusableFile
 from crewlet.storage.statelog.sqlite.store import Store
 
 log = structlog.get_logger(__name__)
@@ -384,7 +384,7 @@ class Applier:
 
         def save(db: apsw.Connection) -> Checkpoint:
             db.execute("UPDATE log_checkpoint SET identity = ?, wrong_stream = ?", values)
-            return schema.checkpoint(Reading(db))
+            return schema.checkpoint(ReadTables(db))
 
         async with self._committing:
             # An adoption may have ended meanwhile, and a copy with records keeps its identity.

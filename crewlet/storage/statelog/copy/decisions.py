@@ -15,12 +15,12 @@ from crewlet.storage.statelog import envelope, own_records, schema, scope, verdi
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.domain import (
     Command,
-    Deciding,
     Domain,
     Draft,
     Rejected,
     Tables,
     Unchanged,
+    WriteContext,
 )
 from crewlet.storage.statelog.envelope import Author, Envelope
 from crewlet.storage.statelog.own_records import Eviction, Void
@@ -35,7 +35,7 @@ def _node_scope(tables: Tables, args: Eviction) -> tuple[str, ...]:
     return (f"@node/{args.node.encode().hex()}",)
 
 
-def _decide_eviction(tables: Tables, args: Eviction, deciding: Deciding) -> Draft:
+def _decide_eviction(tables: Tables, args: Eviction, deciding: WriteContext) -> Draft:
     return Draft(
         kind=own_records.EVICTION, id=args.node, scope=_node_scope(tables, args), body=args
     )
@@ -122,7 +122,7 @@ def decide(
     draft: Draft | Unchanged | Rejected
     try:
         paths = paths or op.command.scope(tables, op.args)
-        draft = op.command.decide(tables, op.args, Deciding(op.id, op.by))
+        draft = op.command.decide(tables, op.args, WriteContext(op.id, op.by))
     except Rejected as no:
         draft = no
     if retained and (found := schema.incomplete(tables, domain.stream, paths or ())):

@@ -8,7 +8,7 @@ from typing import Final
 import apsw
 
 from crewlet.storage.statelog.domain import Domain
-from crewlet.storage.statelog.schema import Writing
+from crewlet.storage.statelog.schema import WriteTables
 
 STEP_S: Final = 0.05
 
@@ -29,7 +29,7 @@ class Migration:
         """
         if self._domain.migrate is None:
             return True
-        steps = self._steps or self._domain.migrate(Writing(db))
+        steps = self._steps or self._domain.migrate(WriteTables(db))
         self._steps = None  # so that the next call starts a new pass if this one raises
         deadline = time.thread_time() + STEP_S
         with db:

@@ -18,7 +18,7 @@ from crewlet.storage.statelog.domain import Question
 from crewlet.storage.statelog.position import Offset, Position
 from crewlet.storage.statelog.reads import Barrier, Health, Refuse, Serve, Wait
 from crewlet.storage.statelog.refusals import BadParams, ReadRefused
-from crewlet.storage.statelog.schema import Reading
+from crewlet.storage.statelog.schema import ReadTables
 from crewlet.storage.statelog.sqlite.store import Store
 
 
@@ -71,10 +71,10 @@ class Reader:
             incomplete=missing,
         )
 
-    def _is_evicted(self, tables: Reading) -> bool:
+    def _is_evicted(self, tables: ReadTables) -> bool:
         return self._node_id in schema.checkpoint(tables).evicted
 
-    async def run[T](self, job: Callable[[Reading], T], *, light: bool) -> T:
+    async def run[T](self, job: Callable[[ReadTables], T], *, light: bool) -> T:
         """Run a job in one read transaction. An error of the disk is the refusal `stalled`.
 
         A `light` job runs on the event loop, and any other in a thread.

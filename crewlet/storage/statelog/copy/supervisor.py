@@ -114,8 +114,7 @@ class ManagedReplica:
 
 
 class ReplicaSupervisor(Actor):
-    """Runs a replica. Spawn it with RESTARTS, which restarts it with backoff when the replica
-    fails."""
+    """Runs a replica. Spawn it with RESTARTS, which restarts it with backoff after a failure."""
 
     def __init__(self, managed: ManagedReplica) -> None:
         self._managed = managed

@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from crewlet import topics
 from crewlet.broker.logs import LogEntry
 from crewlet.storage.statelog import envelope, own_records, schema, scope, verdicts
-from crewlet.storage.statelog.domain import Applied, Domain, Rejected, Stored
+from crewlet.storage.statelog.domain import Applied, Domain, Rejected, StoredRecord
 from crewlet.storage.statelog.envelope import Envelope
 from crewlet.storage.statelog.operation_id import lowest_since
 from crewlet.storage.statelog.own_records import Eviction, Generation, Void
@@ -185,7 +185,7 @@ class BatchApplier:
     ) -> None:
         self._db = db
         self._savepoints = savepoints
-        self._tables = schema.Writing(db)
+        self._tables = schema.WriteTables(db)
         self._domain = domain
         if last is not None and last.changes == db.total_changes():
             start = last.checkpoint
@@ -397,7 +397,7 @@ class BatchApplier:
         if own is not None:
             self._open_or_close_gate(own, offset)
             return LedgerEntry(offset, record.subject, record.request, "applied", b"{}")
-        stored = Stored(record, Position(self._domain.stream, *offset), at_us)
+        stored = StoredRecord(record, Position(self._domain.stream, *offset), at_us)
         changes = self._db.total_changes()
         try:
             applied = self._domain.apply(self._tables, stored)
@@ -412,7 +412,7 @@ class BatchApplier:
         result = msgspec.json.encode(dict(applied.result))
         return LedgerEntry(offset, record.subject, record.request, "applied", result)
 
-    def _keep(self, stored: Stored, applied: Applied) -> None:
+    def _keep(self, stored: StoredRecord, applied: Applied) -> None:
         """Store what an applied record has deleted for good, and the wakes that it causes."""
         offset = stored.position.offset
         for kind, id in applied.deletes:

@@ -29,7 +29,7 @@ from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.reads import Refuse
 from crewlet.storage.statelog.refusals import TWINS, BadParams, WriteRefused
-from crewlet.storage.statelog.schema import Reading
+from crewlet.storage.statelog.schema import ReadTables
 from crewlet.storage.statelog.sqlite.store import Store
 from crewlet.storage.statelog.verdicts import DROPS
 from crewlet.storage.statelog.writes import DecideAfter, Resend
@@ -171,7 +171,7 @@ class Writer:
                 return written
         raise WriteRefused("behind", f"other writes kept this one waiting for {CONTEND_S:g} s")
 
-    def _begin(self, tables: Reading, call: _Call) -> tuple[str, Decision | None]:
+    def _begin(self, tables: ReadTables, call: _Call) -> tuple[str, Decision | None]:
         """Return the path to lock. If it is free, take it and decide in the same transaction."""
         paths = decisions.scope_of(tables, call.op)
         path = decisions.lock_of(tables, call.op, paths)
@@ -184,7 +184,7 @@ class Writer:
         self._check_fit()
         return self._read(lambda tables: self._decide(tables, call, None))
 
-    def _decide(self, tables: Reading, call: _Call, paths: tuple[str, ...] | None) -> Decision:
+    def _decide(self, tables: ReadTables, call: _Call, paths: tuple[str, ...] | None) -> Decision:
         """Decide the write from the copy's rows.
 
         Once another call has voided the operation, its id is used up and changes nothing more.
@@ -362,7 +362,7 @@ class Writer:
             self._check_fit()
             self._refuse(Refuse("behind", f"it has not applied record {seq} yet"))
 
-    def _read[T](self, job: Callable[[Reading], T]) -> T:
+    def _read[T](self, job: Callable[[ReadTables], T]) -> T:
         try:
             return self._store.read_now(job)
         except FAULTS as error:

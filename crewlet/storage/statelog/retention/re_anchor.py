@@ -214,7 +214,7 @@ def _rewrite(path: Path, identity: str, entry: LogEntry, body: Generation, node:
         # The broker has lost track of which wakes were published, so seats would get them twice.
         db.execute("DELETE FROM log_wakes")
         # Give up unreadable records. Those that waited for them are judged again at the install.
-        for one in schema.unreadable(schema.Reading(db)):
+        for one in schema.unreadable(schema.ReadTables(db)):
             db.execute("DELETE FROM log_retained WHERE seq = ? AND body = ?", (one.seq, one.body))
 
 

@@ -14,7 +14,7 @@ from actors.syscalls import flush_to_disk
 from crewlet.storage import sqlite
 from crewlet.storage.statelog import schema
 from crewlet.storage.statelog.domain import Domain, Rejected
-from crewlet.storage.statelog.schema import Checkpoint, Reading, UnusableFile
+from crewlet.storage.statelog.schema import Checkpoint, ReadTables, UnusableFile
 from crewlet.storage.statelog.sqlite.group_commit import GroupCommit
 from crewlet.storage.statelog.sqlite.writer_thread import WriterThread
 from crewlet.storage.threads import run_in
@@ -65,7 +65,7 @@ class Store:
         self._file = file
         self._clock = clock
         self._db: apsw.Connection | None = None
-        self._on_loop: Reading | None = None
+        self._on_loop: ReadTables | None = None
         self._idle: list[apsw.Connection] = []
         self._lent = 0
         self._returned = threading.Condition()
@@ -143,19 +143,21 @@ class Store:
                 db.wal_checkpoint(name, apsw.SQLITE_CHECKPOINT_PASSIVE)
         return apsw.SQLITE_OK
 
-    def read_now[T](self, job: Callable[[Reading], T]) -> T:
+    def read_now[T](self, job: Callable[[ReadTables], T]) -> T:
         """Run a job in one read transaction on the event loop."""
         if self.group.is_open:
-            return self.group.run(self._connection(), lambda db: job(Reading(db)))
+            return self.group.run(self._connection(), lambda db: job(ReadTables(db)))
         if self.is_open and self._writer_job is None and self._db and not self._db.in_transaction:
             # Prefer the writer's connection: each commit empties the cache of all others.
-            return _in_transaction(Reading(self._db), job)
+            return _in_transaction(ReadTables(self._db), job)
         if self._on_loop is None:
             self._check_open()
-            self._on_loop = Reading(self._connect_reader())
+            self._on_loop = ReadTables(self._connect_reader())
         return _in_transaction(self._on_loop, job)
 
-    async def read[T](self, job: Callable[[Reading], T], *, within_s: float | None = READ_S) -> T:
+    async def read[T](
+        self, job: Callable[[ReadTables], T], *, within_s: float | None = READ_S
+    ) -> T:
         """Run a job in one read transaction in a thread. Raises Rejected if it takes too long."""
         self.group.commit()
         if self._readers is None:
@@ -256,13 +258,13 @@ class Store:
             return self._file.db
         return sqlite.open_reader(self._file, cache_kib=READER_CACHE_KIB)
 
-    def _read[T](self, job: Callable[[Reading], T], within_s: float | None) -> T:
+    def _read[T](self, job: Callable[[ReadTables], T], within_s: float | None) -> T:
         with self._borrowed() as db:
             if within_s is not None:
                 deadline = self._clock.monotonic() + within_s
                 db.set_progress_handler(lambda: self._clock.monotonic() > deadline, _STEPS)
             try:
-                return _in_transaction(Reading(db), job)
+                return _in_transaction(ReadTables(db), job)
             except apsw.InterruptError:
                 message = f"the read took more than {within_s:g} s; ask for less at a time"
                 raise Rejected("too_slow", message) from None
@@ -291,7 +293,7 @@ class Store:
 def inspect(path: Path, domain: Domain) -> Checkpoint:
     """Check a snapshot and return its checkpoint. Blocks; raises UnusableFile."""
     with _snapshot(path, domain) as db:
-        return schema.checkpoint(Reading(db))
+        return schema.checkpoint(ReadTables(db))
 
 
 @contextlib.contextmanager
@@ -309,7 +311,7 @@ def _snapshot(path: Path, domain: Domain) -> Iterator[apsw.Connection]:
         yield db
 
 
-def _copy_to(tables: Reading, path: Path) -> Checkpoint:
+def _copy_to(tables: ReadTables, path: Path) -> Checkpoint:
     partial = path.with_name(f"{path.name}.partial")
     partial.unlink(missing_ok=True)
     sqlite.create_private(partial)
@@ -318,14 +320,14 @@ def _copy_to(tables: Reading, path: Path) -> Checkpoint:
             with target.backup("main", tables.db, "main") as copy:
                 copy.step()
             target.pragma("journal_mode", "DELETE")
-            checkpoint = schema.checkpoint(Reading(target))
+            checkpoint = schema.checkpoint(ReadTables(target))
         partial.replace(path)
     finally:
         partial.unlink(missing_ok=True)
     return checkpoint
 
 
-def _in_transaction[T](tables: Reading, job: Callable[[Reading], T]) -> T:
+def _in_transaction[T](tables: ReadTables, job: Callable[[ReadTables], T]) -> T:
     db = tables.db
     db.execute("BEGIN")
     try:

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
-from crewlet.storage.statelog.domain import Command, Deciding, Draft, Tables, Unchanged
+from crewlet.storage.statelog.domain import Command, Draft, Tables, Unchanged, WriteContext
 from crewlet.testing.statelog import registers
 from crewlet.testing.statelog.registers import Amount, Key, Swap
 
@@ -77,7 +77,7 @@ class Plan(Struct, frozen=True):
 def in_version_2(command: Command[Any]) -> Command[Any]:
     """The same command, with a record that only the newer build reads."""
 
-    def decide(tables: Tables, args: Any, deciding: Deciding) -> Draft | Unchanged:
+    def decide(tables: Tables, args: Any, deciding: WriteContext) -> Draft | Unchanged:
         draft = command.decide(tables, args, deciding)
         return structs.replace(draft, v=2) if isinstance(draft, Draft) else draft
 

@@ -171,7 +171,7 @@ class RealNode(Machine):
         self._file.fault = lambda: self._before_commit(incarnation)
 
         async def run() -> None:
-            answer = HolderServer(service.slot, self.clock).answer
+            answer = HolderServer(service.replica_of, self.clock).answer
             await broker.serve(holder_wire.subject_of(self.name), answer)
             await service.run([BUILDS[self.version]])
 
@@ -261,7 +261,7 @@ class RealNode(Machine):
 
     def _committed(self, replica: Replica, file: MemoryFile) -> None:
         """Have the audit check the rows after a commit, and keep the file's content for `lose`."""
-        at = schema.checkpoint(schema.Reading(file.db))
+        at = schema.checkpoint(schema.ReadTables(file.db))
         health = replica.health()
         values = {str(key): value for key, value in file.db.execute("SELECT * FROM register")}
         event = "halt" if health.halted else "retain" if at.retained else "commit"

@@ -7,7 +7,7 @@ import pytest
 from crewlet.agents.conversation import copies
 from crewlet.agents.conversation.compaction import with_short_results
 from crewlet.agents.programs.output import call_rows, stored
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.features.knowledge.learning.episodes import Episode, described
 from crewlet.features.knowledge.learning.in_turn import HEADING, OWN_HEADING, lines_of
 from crewlet.features.knowledge.learning.lesson import Lesson, Version
@@ -53,7 +53,7 @@ def listed(heading, *rows):
 def texts(pad):
     """Yield each text that has copies. `pad` moves the place of a cut."""
     rows = [lesson("x", "x" * pad), KEPT, *[ERASED] * 9]
-    yield str(Told(listed(HEADING, *rows), listed(OWN_HEADING, *rows)))
+    yield str(FeatureBriefing(listed(HEADING, *rows), listed(OWN_HEADING, *rows)))
     yield "\n\n".join([*(listed("Your lesson for this tool:", one) for one in rows), NOT_MADE])
     yield f"# The skill s\n\n{'y' * pad * 5}\n\n{listed('Your lessons for this skill:', *rows)}"
     keys = ", ".join(copies.tagged("lesson", ADA, key) for key in (SECRET * 80, SECRET))

@@ -13,7 +13,7 @@ from actors.admin import Refused
 from crewlet.agents.models.scripted import Step
 from crewlet.errors import NodeRefused
 from crewlet.features.work.tracker import arguments, operations
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from tests.features.supervision.board.team import COMPANY, in_team
 from tests.features.work.wakes.scene import ADA
 
@@ -55,7 +55,7 @@ class Play:
 
     async def change(self, key, index, **fields) -> None:
         node = self.team.nodes[index].node
-        access = Access(service=node.state_logs, company=node.company, by=ADA)
+        access = LogAccess(service=node.state_logs, company=node.company, by=ADA)
         written = await operations.update(access, arguments.Update(key=key, **fields))
         self.check()
         if written.outcome == "unchanged":

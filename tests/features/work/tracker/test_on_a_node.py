@@ -6,11 +6,11 @@ import json
 import pytest
 
 import crewlet
-from crewlet.agents.calls import session
+from crewlet.agents.calls import execution
 from crewlet.errors import StoreUnavailable
 from crewlet.features.work.tracker.arguments import Create
 from crewlet.features.work.tracker.operations import create
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from tests.features.work.wakes.scene import ROOT, in_scene
 from tests.storage.statelog.served import USING, on_fleet
 from tests.web.api.served import client, token
@@ -82,7 +82,7 @@ def test_a_turn_that_dies_after_filing_an_item_leaves_one(step, monkeypatch):
         assert (deaths, keys) == ([], ["ENG-1"])
         assert (await scene.new()).result["key"] == "ENG-2"
 
-    monkeypatch.setattr(session, "reached", reached)
+    monkeypatch.setattr(execution, "reached", reached)
     in_scene(test, handler)
 
 
@@ -91,7 +91,9 @@ def test_writers_on_three_nodes_that_rest_on_one_item_all_finish():
         await scene.new()
         args = Create(title="Waits", blocked_by=("ENG-1",))
         nodes = [operated.node for operated in scene.nodes] * 4
-        callers = (Access(service=node.state_logs, company=node.company, by=ROOT) for node in nodes)
+        callers = (
+            LogAccess(service=node.state_logs, company=node.company, by=ROOT) for node in nodes
+        )
         await asyncio.gather(*(create(access, args) for access in callers))
         assert len((await scene.item()).blocks) == 12
 

@@ -6,7 +6,7 @@ from actors.system import run_virtual
 from crewlet.events import types
 from crewlet.features.work.tracker import arguments, operations, queries
 from crewlet.features.work.tracker.reads import questions
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
 from tests.features.approvals.office import Office
 
@@ -54,7 +54,7 @@ class Scene(Office):
     async def write(self, operation, args, by=ROOT, wait_s=5.0):
         node = self.first.node
         written = await operation(
-            Access(service=node.state_logs, company=node.company, by=by), args
+            LogAccess(service=node.state_logs, company=node.company, by=by), args
         )
         await asyncio.sleep(wait_s)
         return written

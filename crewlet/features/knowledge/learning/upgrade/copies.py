@@ -22,7 +22,7 @@ from crewlet.agents.conversation.transcripts.interrupted import INTERRUPTED
 from crewlet.agents.conversation.transcripts.search import log_key, stored_spans, text_of
 from crewlet.agents.conversation.transcripts.segments import PARTS
 from crewlet.agents.conversation.transcripts.span import Span, raw
-from crewlet.agents.conversation.transcripts.transcript import Keeping, Transcript
+from crewlet.agents.conversation.transcripts.transcript import LogStorage, Transcript
 from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS
 from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.unreadable import UnreadableRow
@@ -170,7 +170,7 @@ def _converted(tagger: Tagger, told: Iterable[str], span: Span) -> Span:
     return replace(span, rows=raw(convert(bytes(row)) for row in span.rows))
 
 
-async def _convert_log(keeping: Keeping, tagger: Tagger, key: str) -> None:
+async def _convert_log(keeping: LogStorage, tagger: Tagger, key: str) -> None:
     """Write the log again if it changes. Until that has ended, its old rows are still found."""
     name, is_changed, told = "", False, set[str]()
     try:
@@ -190,7 +190,9 @@ async def _convert_log(keeping: Keeping, tagger: Tagger, key: str) -> None:
 
 async def _tag_copies(upgrade: Upgrade) -> None:
     store = archive_of(upgrade.store)
-    keeping = Keeping(store, upgrade.clock, timedelta(hours=upgrade.settings.log_retention_hours))
+    keeping = LogStorage(
+        store, upgrade.clock, timedelta(hours=upgrade.settings.log_retention_hours)
+    )
     stored = [await store.names(bucket, "") for bucket in (OPEN_TURNS, INTERRUPTED, TRANSCRIPTS)]
     logs = {log_key(key) for keys in stored for key in keys if not key.endswith(f".{PARTS}")}
     for handle in sorted({key.partition(".")[0] for key in logs}):

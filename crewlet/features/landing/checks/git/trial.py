@@ -13,9 +13,9 @@ from typing import Final
 from msgspec import Struct, structs
 
 from crewlet.agents.job import Job, job_of
-from crewlet.agents.processes.run import Ended
+from crewlet.agents.processes.run import ProcessResult
 from crewlet.agents.services import AgentServices
-from crewlet.agents.workspaces.checkout import Checkout, Fetched
+from crewlet.agents.workspaces.checkout import Checkout, FetchedRefs
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.agents.workspaces.sandbox.caches import digest_of_packages, stamp_of
@@ -119,7 +119,7 @@ class CheckRunner:
         one_host = self._spec.is_closed
         async with self._workspaces.scratch(self._job.seat.handle, repository) as folder:
             made = Checkout(folder / "checkout", repository.clone, origin, repository.env, one_host)
-            await made.create(Fetched(refs=tips.refs, base=name, default=name, start=at))
+            await made.create(FetchedRefs(refs=tips.refs, base=name, default=name, start=at))
             yield made
 
     async def run_on_base(self, tips: Tips) -> Ran:
@@ -261,5 +261,5 @@ def named(script: str) -> str:
     return f"`{one_line(script, 120)}`"
 
 
-def _output(ended: Ended) -> str:
+def _output(ended: ProcessResult) -> str:
     return _COLOURS_AND_CONTROLS.sub("", re.sub(r"\r\n?", "\n", output_of(ended)))

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from crewlet import topics
 from crewlet.agents.job import job_of
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.agents.tools.limits import cut
 from crewlet.broker.queue.decode import event_of
 from crewlet.features.approvals.grammar import read_answer
@@ -65,7 +65,7 @@ async def _reviewed_landing(host: Host, handle: str, key: str) -> Landing | None
     return None
 
 
-async def told(host: Host, turn: Turn) -> Told:
+async def told(host: Host, turn: Turn) -> FeatureBriefing:
     """Return the briefing of a reviewer's turn: its instructions, the answer and the diff."""
     landing = await _reviewed_landing(host, turn.seat.handle, item_of(turn))
     if (
@@ -73,10 +73,10 @@ async def told(host: Host, turn: Turn) -> Told:
         or landing.head != state_of(turn).reviews
         or (opinion := landing.open_review) is None
     ):
-        return Told()
+        return FeatureBriefing()
     item = await TrackerReader(host, exact=False).item(opinion.key)
     if (question := _question(opinion, item.comments)) is None or question.answered_in:
-        return Told()
+        return FeatureBriefing()
     repository = await workspaces_of(turn).repository(job_of(turn).spec)
     diff = await diff_of(repository, landing.work.start, landing.head, binary=False)
     room = DIFF_CHARS
@@ -94,7 +94,9 @@ async def told(host: Host, turn: Turn) -> Told:
     facts += [patches[file.path] for file in diff.files]
     if diff.more_files:
         facts.append(f"[{diff.more_files} more files are not shown]")
-    return Told(sentences.for_reviewer(landing, opinion, question.number), "\n".join(facts))
+    return FeatureBriefing(
+        sentences.for_reviewer(landing, opinion, question.number), "\n".join(facts)
+    )
 
 
 # -- its verdict -----------------------------------------------------------------------

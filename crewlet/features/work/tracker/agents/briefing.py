@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.company import Company
 from crewlet.company.sections.tool_settings import PRIVATE, is_for_insiders
 from crewlet.features.work.tracker.lookup import item_of
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 def item_told(
     company: Company, turn: Turn, people: Sequence[str] = (), around: Surroundings | None = None
-) -> Told:
+) -> FeatureBriefing:
     """Return what the turn is told about its item: what to do, and how to ask a person.
 
     `people` are those whom it may ask, by default the seat's approvers. `around` has the item's
@@ -26,7 +26,7 @@ def item_told(
     """
     handle = turn.seat.handle
     key = item_of(turn)
-    notes = Told()
+    notes = FeatureBriefing()
     if around is not None:
         from crewlet.features.work.tracker.agents.item_notes import (
             notes_on,  # only with a `project`
@@ -53,7 +53,7 @@ def item_told(
         sentences.append(
             f'To ask a person, call `work_comment` with ask "{people[0]}", and end your turn.'
         )
-    return Told(" ".join(filter(None, sentences)), notes.data)
+    return FeatureBriefing(" ".join(filter(None, sentences)), notes.data)
 
 
 def _task(company: Company, turn: Turn, key: str) -> str:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
-from crewlet.agents.prompt import Told
+from crewlet.agents.prompt import FeatureBriefing
 from crewlet.company import Company
 from crewlet.features.work.tracker.goal_words import words_among
 from crewlet.features.work.tracker.reads.surroundings import Addition, Drop, Surroundings
@@ -19,7 +19,7 @@ The limit matters because no later compaction of the conversation shortens these
 MAX_ADDITIONS: Final = 10
 
 
-def notes_on(key: str, around: Surroundings, company: Company) -> Told:
+def notes_on(key: str, around: Surroundings, company: Company) -> FeatureBriefing:
     """Return instructions about the item `key`, and the texts that they refer to as data.
 
     The instructions name only items' keys, which the node makes. Titles and comments go into the
@@ -55,7 +55,7 @@ def notes_on(key: str, around: Surroundings, company: Company) -> Told:
     if (earlier := len(additions) - MAX_ADDITIONS) > 0:
         sentences.append(f"{earlier} earlier additions are left out; `work_get` has them.")
     texts = [*_fitted(blockers), *_fitted([_added(one) for one in additions[-MAX_ADDITIONS:]])]
-    return Told(" ".join(sentences), "\n".join(texts))
+    return FeatureBriefing(" ".join(sentences), "\n".join(texts))
 
 
 def _dropped(drop: Drop) -> str:

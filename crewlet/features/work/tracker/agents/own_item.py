@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from crewlet.features.work.tracker.arguments import Create, ListEdit, Update
 from crewlet.features.work.tracker.lookup import read_item, strangers_copy
 from crewlet.features.work.tracker.queries import ListItems
-from crewlet.framework.domains.parts import Access, Run
+from crewlet.framework.domains.parts import LogAccess, Run
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Rejected
 
@@ -24,7 +24,7 @@ def confined(run: Run) -> Run:
     items.
     """
 
-    async def checked(access: Access, args: Any) -> Answer[Any] | Written:
+    async def checked(access: LogAccess, args: Any) -> Answer[Any] | Written:
         if not access.only_item:
             return await run(access, args)
         own = await strangers_copy(access.service, access.only_item) or access.only_item
@@ -62,7 +62,7 @@ def _named(args: Any) -> Iterator[str | None]:
             yield from (*edit.add, *edit.remove, *(edit.set or ()))
 
 
-async def _is_within(access: Access, key: str, goal: str) -> bool:
+async def _is_within(access: LogAccess, key: str, goal: str) -> bool:
     """Whether the item `key` is `goal`, or a part of it at any depth.
 
     Ids are compared, because an item that was moved has several keys.

@@ -15,7 +15,7 @@ from crewlet.features.work.tracker.attachments import attachments_of, linked_in
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.queries import ListItems, OneItem, Show
 from crewlet.features.work.tracker.results import Summary
-from crewlet.framework.domains.parts import Access, DomainTool
+from crewlet.framework.domains.parts import DomainTool, LogAccess
 from crewlet.storage.statelog.answers import Answer
 from crewlet.storage.statelog.domain import Rejected
 
@@ -53,7 +53,7 @@ class WholeText(Struct, frozen=True):
     next_offset: int | None
 
 
-async def find(access: Access, args: Find) -> Answer[Any]:
+async def find(access: LogAccess, args: Find) -> Answer[Any]:
     """The tool `work_list`.
 
     Closed items are listed latest first, because they pile up and a model often reads only one
@@ -67,7 +67,7 @@ async def find(access: Access, args: Find) -> Answer[Any]:
     return replace(answer, value=msgspec.to_builtins(answer.value) | {"items": items})
 
 
-async def _with_statuses(access: Access, items: Sequence[Summary]) -> list[dict[str, Any]]:
+async def _with_statuses(access: LogAccess, items: Sequence[Summary]) -> list[dict[str, Any]]:
     """Return the items as JSON, each open one with a `status` that says what goes on with it.
 
     The item's own fields do not show that: it stays `todo`, without turns or cost, until its first
@@ -81,7 +81,7 @@ async def _with_statuses(access: Access, items: Sequence[Summary]) -> list[dict[
     return [starts.get(item.key, {}) | msgspec.to_builtins(item) for item in items]
 
 
-async def get(access: Access, args: Get) -> Answer[Any]:
+async def get(access: LogAccess, args: Get) -> Answer[Any]:
     """The tool `work_get`: an item with its latest comments, or one long text or attachment."""
     if args.whole is not None:
         return await _whole(access, args)
@@ -98,7 +98,7 @@ async def get(access: Access, args: Get) -> Answer[Any]:
     return replace(answer, value=fields | shown)
 
 
-async def _whole(access: Access, args: Get) -> Answer[Any]:
+async def _whole(access: LogAccess, args: Get) -> Answer[Any]:
     """Return the body or one comment from `args.offset` on, as much as fits into TEXT_BYTES."""
     number = args.whole if isinstance(args.whole, int) else 0
     # Comments are numbered from 1, so `number` 0 means the body.

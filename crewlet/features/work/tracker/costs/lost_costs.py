@@ -15,7 +15,7 @@ from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.port import CompanyBroker
-from crewlet.broker.retained import Retaining
+from crewlet.broker.retained import RetainsEvents
 from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.events.envelope import decode
@@ -44,10 +44,10 @@ class LostCosts:
         self._clock = clock
 
     async def run(self, lease: SeatLease) -> None:
-        if isinstance(self._broker, Retaining) and self._costs.is_on():
+        if isinstance(self._broker, RetainsEvents) and self._costs.is_on():
             await self._sweep(self._broker)
 
-    async def _sweep(self, broker: Retaining) -> None:
+    async def _sweep(self, broker: RetainsEvents) -> None:
         """Record the costs of the turns that ended since the last sweep, and of killed attempts.
 
         An attempt that was killed has no end event. Its cost is taken from the events of its
@@ -75,7 +75,7 @@ class LostCosts:
             await SWEPT.put(self._broker.store, "", until, check=False)
 
 
-async def _events(broker: Retaining, since: datetime, *kinds: str) -> AsyncIterator[Event]:
+async def _events(broker: RetainsEvents, since: datetime, *kinds: str) -> AsyncIterator[Event]:
     """Yield the events of these types that the broker still has, one type after the other."""
     # Starts are read before ends, so that an attempt which ends meanwhile does not look killed.
     for kind in reversed(kinds):

@@ -30,10 +30,10 @@ from crewlet.features.work.tracker.schema import GUESSED, NAME, packed
 from crewlet.features.work.tracker.writes.comments import add_comment
 from crewlet.features.work.tracker.writes.edits import edit, follow
 from crewlet.features.work.tracker.writes.wakes import unblocked_wakes, wakes_of
-from crewlet.storage.statelog.domain import Applied, Stored, Tables
+from crewlet.storage.statelog.domain import Applied, StoredRecord, Tables
 
 
-def apply(tables: Tables, stored: Stored) -> Applied:
+def apply(tables: Tables, stored: StoredRecord) -> Applied:
     """Change the tables by one record. Return the writer's answer, and whom the change wakes."""
     kind = stored.record.kind
     body = stored.record.body
@@ -59,7 +59,7 @@ def result_of(item: Item) -> dict[str, Any]:
     return {"key": item.key, "version": item.version, "state": item.state, "assignee": assignee}
 
 
-def _item(tables: Tables, stored: Stored, record: ItemRecord) -> Applied:
+def _item(tables: Tables, stored: StoredRecord, record: ItemRecord) -> Applied:
     """Create or edit an item, and add the comment that may come with the edit."""
     if record.create:
         item = Item(record.item, opened=packed(stored.position), opened_us=stored.at_us)
@@ -82,7 +82,7 @@ def _item(tables: Tables, stored: Stored, record: ItemRecord) -> Applied:
     return _finish(tables, change)
 
 
-def _comment(tables: Tables, stored: Stored, record: CommentRecord) -> Applied:
+def _comment(tables: Tables, stored: StoredRecord, record: CommentRecord) -> Applied:
     change = Change(by_id(tables, record.item), stored)
     add_comment(tables, change, record)
     follow(tables, change)
@@ -99,7 +99,7 @@ def _finish(tables: Tables, change: Change) -> Applied:
     return Applied(result, wakes_of(tables, change))
 
 
-def _turn(tables: Tables, stored: Stored, record: TurnRecord) -> Applied:
+def _turn(tables: Tables, stored: StoredRecord, record: TurnRecord) -> Applied:
     """Add the tokens, time and cost of a turn to the item. Attempts of one turn add up."""
     item = by_id(tables, record.item)
     spent = (record.seat, record.outcome, record.tokens, record.seconds, record.cost_usd)
@@ -115,7 +115,7 @@ def _turn(tables: Tables, stored: Stored, record: TurnRecord) -> Applied:
     return Applied({"key": item.key})
 
 
-def _undo(tables: Tables, stored: Stored, record: UndoRecord) -> Applied:
+def _undo(tables: Tables, stored: StoredRecord, record: UndoRecord) -> Applied:
     """Add a step of an undo to the item's history. It wakes no seat: an undo needs no model."""
     change = Change(
         by_id(tables, record.item), stored, fields={record.step: (record.old, record.new)}
@@ -125,7 +125,7 @@ def _undo(tables: Tables, stored: Stored, record: UndoRecord) -> Applied:
     return Applied(result_of(change.item))
 
 
-def _purge(tables: Tables, stored: Stored, record: PurgeRecord) -> Applied:
+def _purge(tables: Tables, stored: StoredRecord, record: PurgeRecord) -> Applied:
     """Delete an item with its texts, links, history and costs.
 
     Only its keys remain, and one row of history that says that it was purged.

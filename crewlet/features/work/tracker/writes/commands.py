@@ -59,7 +59,14 @@ from crewlet.features.work.tracker.writes.apply import result_of
 from crewlet.features.work.tracker.writes.comments import only_question, with_choice
 from crewlet.features.work.tracker.writes.edits import MAX_ENTRIES
 from crewlet.sources.mentions import mentions
-from crewlet.storage.statelog.domain import Command, Deciding, Draft, Rejected, Tables, Unchanged
+from crewlet.storage.statelog.domain import (
+    Command,
+    Draft,
+    Rejected,
+    Tables,
+    Unchanged,
+    WriteContext,
+)
 from crewlet.storage.statelog.envelope import SEAT
 
 
@@ -123,7 +130,7 @@ def _create_scope(tables: Tables, args: CreateItem) -> tuple[str, ...]:
     return (keys_path(_project_of(tables, args) or "_"), *named)
 
 
-def _create(tables: Tables, args: CreateItem, deciding: Deciding) -> Draft:
+def _create(tables: Tables, args: CreateItem, deciding: WriteContext) -> Draft:
     """Draft the record of a new item. Its id derives from the operation id."""
     parents = [by_key(tables, args.parent)] if args.parent else []
     blockers = [by_key(tables, key) for key in args.blocked_by]
@@ -169,7 +176,7 @@ def _update_scope(tables: Tables, args: UpdateItem) -> tuple[str, ...]:
     return _paths_of_keys(tables, keys)
 
 
-def _update(tables: Tables, args: UpdateItem, deciding: Deciding) -> Draft | Unchanged:
+def _update(tables: Tables, args: UpdateItem, deciding: WriteContext) -> Draft | Unchanged:
     """Draft a record with the fields that differ, or return `Unchanged` if none does.
 
     Its scope has the item and each item that the change touches: blockers, parents, and for a new
@@ -220,7 +227,7 @@ def _update(tables: Tables, args: UpdateItem, deciding: Deciding) -> Draft | Unc
 
 
 def _step_of_plan(
-    tables: Tables, item: Item, args: UpdateItem, changed: dict[str, Any], deciding: Deciding
+    tables: Tables, item: Item, args: UpdateItem, changed: dict[str, Any], deciding: WriteContext
 ) -> PlanEdit | None:
     """Return what the update does to a plan: by a person's `plan`, or by the `changed` fields."""
     if args.plan is not UNSET:
@@ -231,7 +238,7 @@ def _step_of_plan(
 
 
 def _parent_follows(
-    tables: Tables, part: Item, parent_id: str, tags: dict[str, SetEdit], deciding: Deciding
+    tables: Tables, part: Item, parent_id: str, tags: dict[str, SetEdit], deciding: WriteContext
 ) -> dict[str, SetEdit]:
     """Return an edit that makes the parent's assignee a follower of a part that is being closed.
 
@@ -260,7 +267,7 @@ def _rests_on_item(args: UpdateItem) -> bool:
 
 
 def _changed_fields(
-    tables: Tables, item: Item, args: UpdateItem, deciding: Deciding
+    tables: Tables, item: Item, args: UpdateItem, deciding: WriteContext
 ) -> dict[str, Any]:
     """Return the single fields that differ from the item's, in the form of the record."""
     assignee = _taker(item, args, deciding) if args.take else args.assignee
@@ -282,7 +289,7 @@ def _changed_fields(
     }
 
 
-def _taker(item: Item, args: UpdateItem, deciding: Deciding) -> str:
+def _taker(item: Item, args: UpdateItem, deciding: WriteContext) -> str:
     """Return the author's seat, which takes the item. Raises Rejected if it may not."""
     if not (seat := deciding.by.seat):
         message = f"{deciding.by.name} has no seat and cannot take an item: name an assignee"
@@ -339,7 +346,7 @@ def _new_mentions(tables: Tables, item: Item, args: UpdateItem) -> tuple[str, ..
     return tuple(handle for handle in args.mentions if handle not in before)
 
 
-def _comment(tables: Tables, args: AddComment, deciding: Deciding) -> Draft:
+def _comment(tables: Tables, args: AddComment, deciding: WriteContext) -> Draft:
     """Draft a comment, which may ask a question or answer an earlier one."""
     item = by_key(tables, args.key)
     if args.ask and deciding.by.limited and not plans.waits(tables, item):
@@ -363,7 +370,7 @@ def _comment(tables: Tables, args: AddComment, deciding: Deciding) -> Draft:
     return _draft(COMMENT, item.id, record, item.paths, [])
 
 
-def _propose_plan(tables: Tables, args: ProposePlan, deciding: Deciding) -> Draft:
+def _propose_plan(tables: Tables, args: ProposePlan, deciding: WriteContext) -> Draft:
     goal = by_key(tables, args.key)
     if not plans.waiting_in(tables, goal.id):
         raise Rejected("answered", f"no plan of {goal.key} waits")
@@ -371,7 +378,7 @@ def _propose_plan(tables: Tables, args: ProposePlan, deciding: Deciding) -> Draf
     return _draft(ITEM, goal.id, ItemRecord(item=goal.id, plan=step), goal.paths, [goal])
 
 
-def _answer_plan(tables: Tables, args: AnswerPlan, deciding: Deciding) -> Draft:
+def _answer_plan(tables: Tables, args: AnswerPlan, deciding: WriteContext) -> Draft:
     """Draft the one record with which all items of a plan begin, or with which it goes back."""
     goal = by_key(tables, args.key)
     reason = "" if args.is_yes else args.reason
@@ -386,7 +393,7 @@ def _answer_plan(tables: Tables, args: AnswerPlan, deciding: Deciding) -> Draft:
     return _draft(ITEM, goal.id, record, paths_of(items), items)
 
 
-def _turn(tables: Tables, args: TurnCost, deciding: Deciding) -> Draft:
+def _turn(tables: Tables, args: TurnCost, deciding: WriteContext) -> Draft:
     """Draft the record that adds a turn's cost to the item."""
     item = by_key(tables, args.key)
     spent = structs.asdict(args)
@@ -399,7 +406,7 @@ def _turn(tables: Tables, args: TurnCost, deciding: Deciding) -> Draft:
     return _draft(TURN, item.id, TurnRecord(item=item.id, **spent), item.paths, [])
 
 
-def _purge(tables: Tables, args: Purge, deciding: Deciding) -> Draft:
+def _purge(tables: Tables, args: Purge, deciding: WriteContext) -> Draft:
     item = by_key(tables, args.key)
     check_version(item, args.if_match)
     related = [item, *blockers_of(tables, item), *dependents_of(tables, item)]

@@ -15,7 +15,7 @@ from crewlet.features.work.tracker.arguments import CreateByPerson
 from crewlet.features.work.tracker.eligibility import ELIGIBILITY, OfSeat
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.lookup import read_item
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.turns.contract.branch import listed
@@ -25,7 +25,7 @@ MAX_READS: Final = 200
 NAMED_PARTS: Final = 20
 
 
-async def for_new_item(access: Access, new: CreateByPerson) -> Access:
+async def for_new_item(access: LogAccess, new: CreateByPerson) -> LogAccess:
     """Return the access for creating the item, with an author that tells the text's origin."""
     if (turn := access.turn) is None:
         by = replace(access.by, outsider=True, guest=True) if new.outsider else access.by
@@ -34,7 +34,7 @@ async def for_new_item(access: Access, new: CreateByPerson) -> Access:
     return dataclasses.replace(access, by=replace(access.by, outsider=outsider))
 
 
-async def _is_on_marked_item(access: Access, turn: Turn) -> bool:
+async def _is_on_marked_item(access: LogAccess, turn: Turn) -> bool:
     if turn.work_item is None or turn.work_item.backend != TRACKER:
         return False
     try:
@@ -44,7 +44,7 @@ async def _is_on_marked_item(access: Access, turn: Turn) -> bool:
     return item.value.is_for_outsider
 
 
-async def about_open_parts(access: Access, key: str) -> str:
+async def about_open_parts(access: LogAccess, key: str) -> str:
     """Return a note that names the open parts below a dropped item, or ''. Raises LogRefusal."""
     unread = deque([key])
     parts: list[str] = []

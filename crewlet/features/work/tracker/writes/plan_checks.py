@@ -12,12 +12,12 @@ from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.plans import PlanStatus
 from crewlet.features.work.tracker.writes.commands import CreateItem, UpdateItem
 from crewlet.features.work.tracker.writes.plans import check_not_finished
-from crewlet.framework.domains.parts import Access
+from crewlet.framework.domains.parts import LogAccess
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import LogRefusal
 
 
-async def check_new(access: Access, args: CreateItem) -> None:
+async def check_new(access: LogAccess, args: CreateItem) -> None:
     if args.plan:
         if args.state in ("done", "dropped"):
             raise Rejected("closed", f"an item that is {args.state} needs no plan")
@@ -26,7 +26,7 @@ async def check_new(access: Access, args: CreateItem) -> None:
         _check_fit(access, args.ask or "", "ask another")
 
 
-async def check_change(access: Access, args: UpdateItem) -> None:
+async def check_change(access: LogAccess, args: UpdateItem) -> None:
     """A part may go to any seat, because that has no turn on it before the yes."""
     if args.plan is not UNSET:
         await _check_flag(access, args)
@@ -39,12 +39,12 @@ async def check_change(access: Access, args: UpdateItem) -> None:
         check_not_finished(args.key, args.state, access.by)
 
 
-async def check_question(access: Access, key: str, asked: str) -> None:
+async def check_question(access: LogAccess, key: str, asked: str) -> None:
     if _why_unfit(access, asked) and await _waiting(access, key):
         _check_fit(access, asked, "ask another")
 
 
-async def _check_flag(access: Access, args: UpdateItem) -> None:
+async def _check_flag(access: LogAccess, args: UpdateItem) -> None:
     if (item := await read_item(access.service, args.key)) is None:
         return  # the write says so
     if args.plan:
@@ -57,21 +57,21 @@ async def _check_flag(access: Access, args: UpdateItem) -> None:
             raise Rejected("people_only", f"only an approver lets {item.key} begin without a plan")
 
 
-async def _waiting(access: Access, key: str) -> PlanStatus | None:
+async def _waiting(access: LogAccess, key: str) -> PlanStatus | None:
     with suppress(LogRefusal):  # the write fails too, or the turn's start and the merge refuse it
         item = await read_item(access.service, key, stale=True)
         return item.plan if item and item.plan and item.plan.waits else None
     return None
 
 
-def _gate_of(access: Access) -> PlanGate | None:
+def _gate_of(access: LogAccess) -> PlanGate | None:
     return next((one for one in access.provided if isinstance(one, PlanGate)), None)
 
 
-def _why_unfit(access: Access, handle: str) -> str:
+def _why_unfit(access: LogAccess, handle: str) -> str:
     return gate.why_unfit(handle) if handle and (gate := _gate_of(access)) else ""
 
 
-def _check_fit(access: Access, handle: str, way: str) -> None:
+def _check_fit(access: LogAccess, handle: str, way: str) -> None:
     if why := _why_unfit(access, handle):
         raise Rejected("cannot_plan", f"{why}; {way}")

@@ -7,7 +7,7 @@ from crewlet.features.work.tracker.items import by_key, paths_of_key
 from crewlet.features.work.tracker.records import UNDO, UndoRecord, UndoStep
 from crewlet.features.work.tracker.schema import NAME
 from crewlet.features.work.tracker.writes.apply import result_of
-from crewlet.storage.statelog.domain import Command, Deciding, Draft, Tables, Unchanged
+from crewlet.storage.statelog.domain import Command, Draft, Tables, Unchanged, WriteContext
 
 
 class NoteUndo(Arguments, kw_only=True):
@@ -19,7 +19,7 @@ class NoteUndo(Arguments, kw_only=True):
     new: str
 
 
-def _note(tables: Tables, args: NoteUndo, deciding: Deciding) -> Draft | Unchanged:
+def _note(tables: Tables, args: NoteUndo, deciding: WriteContext) -> Draft | Unchanged:
     """Draft the record, unless the history has it. So the node may repeat it at any later time."""
     item = by_key(tables, args.key)
     same = "SELECT 1 FROM history WHERE item = ? AND field = ? AND old = ? AND new = ?"
