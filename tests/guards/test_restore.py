@@ -16,7 +16,7 @@ from structlog.testing import capture_logs
 
 from actors.ports import Unavailable
 from crewlet.broker.jetstream.backups import restore, snapshot_file
-from crewlet.broker.jetstream.backups.restore import CLAIMS, MARKER, OWNERSHIP, PROBE, Restore
+from crewlet.broker.jetstream.backups.restore import LOCK_SUBJECT, MARKER, OWNERSHIP, PROBE, Restore
 from crewlet.broker.jetstream.backups.snapshot_file import Chunk, Head, Late, Reached
 from crewlet.broker.jetstream.names import AGENT
 from crewlet.broker.jetstream.wire.api import (
@@ -139,7 +139,7 @@ class Server:
 
     async def ask(self, subject, body, *, headers):
         await self._travel(subject)
-        name = {CLAIMS: MARKER, PROBE: OWNERSHIP}.get(subject, subject.partition(".")[0])
+        name = {LOCK_SUBJECT: MARKER, PROBE: OWNERSHIP}.get(subject, subject.partition(".")[0])
         if (stream := self.streams.get(name)) is None:
             raise NoResponders(subject)
         assert name == MARKER or self._is_ready(stream)
@@ -325,8 +325,8 @@ async def test_a_restore_overwrites_no_data(staged, name, created, log, messages
         (Unavailable(), f"{AGENT}.dev", restore.TRIES, BrokerRefused),
         (b'{"error": {"description": "stalled"}}', "upload", 1, None),
         (Unavailable(), f"STREAM.INFO.{JOBS}", 999, BrokerRefused),
-        (NoResponders(), CLAIMS, 1, None),
-        (ApiError(1, "denied"), CLAIMS, 1, ApiError),
+        (NoResponders(), LOCK_SUBJECT, 1, None),
+        (ApiError(1, "denied"), LOCK_SUBJECT, 1, ApiError),
         (ApiError(1, "denied"), f"STREAM.INFO.{AGENT}", 1, ApiError),
     ],
 )

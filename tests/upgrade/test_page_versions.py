@@ -34,7 +34,7 @@ from pathlib import Path
 from crewlet.features.knowledge.pages import versions
 from crewlet.features.knowledge.pages.domain import PAGES
 from crewlet.storage import sqlite
-from crewlet.storage.statelog.copy import migration as migration
+from crewlet.storage.statelog.copy import migration
 
 left, shrink = int(sys.argv[1]), versions.shrink_oldest
 def until_killed(*args):

@@ -16,7 +16,7 @@ NODE = """
 import asyncio, os, signal
 from crewlet.company import HandlerSpec
 from pathlib import Path
-from crewlet.agents.tools.folders import Place
+from crewlet.agents.tools.folders import LaunchSpec
 from crewlet.company.sections.tools import ServerAddress
 from crewlet.handlers import build_handler
 from crewlet.agents.processes.process_group import GroupGuard
@@ -34,7 +34,7 @@ COMMAND = "asyncio.run(build_handler(HandlerSpec(command=COMMAND))(a_turn()))"
 STARTS = {
     "command": COMMAND,
     "command with an unusual variable": f"os.environ['a.b'] = 'c'; {COMMAND}",
-    "tool server": "place = Place(Path.cwd(), COMMAND)\n"
+    "tool server": "place = LaunchSpec(Path.cwd(), COMMAND)\n"
     "server = StdioTransport('x', ServerAddress(command=COMMAND), place).open()\n"
     "asyncio.run(server.__aenter__())",
 }

@@ -12,7 +12,6 @@ import pytest
 
 from crewlet.agents.gateway import providers
 from crewlet.agents.gateway.requests import (
-    RequestSizes,
     UsageReader,
     other_models_in,
     unbounded_in,
@@ -21,6 +20,7 @@ from crewlet.agents.gateway.requests import (
 )
 from crewlet.agents.gateway.upstream import Upstream
 from crewlet.agents.models.messages import TEMPLATE_TOKENS
+from crewlet.agents.models.parts import RequestSizes
 from crewlet.agents.models.reply import Usage
 from crewlet.company import parse_company
 from crewlet.company.sections.program import ProgramSpec
