@@ -172,7 +172,7 @@ class LeasedReader:
     async def _find(self, most: int) -> dict[int, StoredMessage]:
         """Read on until `most` messages are ready. Returns by position those that it has read.
 
-        Backlogs go first, because they are older. They leave one place to a new conversation.
+        Backlogs go first, because they are older. They leave one slot to a new conversation.
         """
         found: dict[int, StoredMessage] = {}
         size = 0

@@ -50,10 +50,10 @@ class PlacementView:
         others = [lease for lease in self._view.live(now) if lease.node != own.id]
         members = [own, *(member_of(lease) for lease in others)]
         members.sort(key=lambda member: member.id)
-        places = [self._place(placeable, now) for placeable in placeables]
+        seats = [self._place(placeable, now) for placeable in placeables]
         wanted = {placeable.handle for placeable in placeables}
         gone = [handle for handle in working if handle not in wanted]
-        return Board(own.id, members, places, gone)
+        return Board(own.id, members, seats, gone)
 
     def decided(self, board: Board) -> Moves | None:
         """Run the strategy; None if it raises. An embedder's strategy must not stop the node, so

@@ -106,7 +106,7 @@ def decide(strategy: Strategy, board: Board) -> Moves:
         return moves
     ids = {member.id for member in board.members}
     me = next(member for member in board.members if member.id == board.me)
-    places = {place.handle: place for place in board.places}
+    places = {seat.handle: seat for seat in board.places}
 
     def eligible(handle: str) -> bool:
         return handle in places and may_work(me, places[handle].demand)
@@ -133,12 +133,12 @@ def fair_shares(board: Board) -> Moves:
     unplaceable: list[str] = []
     for shares in _group_shares(board):
         if not shares.able:
-            unplaceable += [place.handle for place in shares.places]
-        mine = [place for place in shares.places if place.holder == board.me]
+            unplaceable += [seat.handle for seat in shares.places]
+        mine = [seat for seat in shares.places if seat.holder == board.me]
         if board.me not in shares.able:
             why: Reason = "placement" if _is_open(board) else "role"
             successors = shares.successors(board.me, mine)
-            give_up += [GiveUp(place.handle, why, to) for place, to in successors]
+            give_up += [GiveUp(seat.handle, why, to) for seat, to in successors]
             continue
         given, room = shares.assigned()
         give_up += shares.shed(board.me, mine, room)
@@ -175,8 +175,8 @@ def _is_open(board: Board) -> bool:
 
 def _groups(places: Sequence[Place]) -> dict[Demand, list[Place]]:
     groups: dict[Demand, list[Place]] = {}
-    for place in sorted(places, key=lambda place: place.handle):
-        groups.setdefault(place.demand, []).append(place)
+    for seat in sorted(places, key=lambda seat: seat.handle):
+        groups.setdefault(seat.demand, []).append(seat)
     return groups
 
 
@@ -206,18 +206,18 @@ class _Shares:
     def __init__(self, able: Sequence[str], places: Sequence[Place]) -> None:
         self.able = frozenset(able)
         self.places = places
-        self._free = [place for place in places if not place.holder]
+        self._free = [seat for seat in places if not seat.holder]
         self._held = dict.fromkeys(able, 0)
         self._load = dict.fromkeys(able, 0)  # seats that a node holds or is being handed
         self._ordered = dict.fromkeys(able, 0)  # those of them that an operator has moved there
         self._has_extra: set[str] = set()
-        for place in places:
-            target = "" if place.waits else place.preferred
-            if place.holder in self._held:
-                self._held[place.holder] += 1
-            if (at := place.holder or target) in self._held:
+        for seat in places:
+            target = "" if seat.waits else seat.preferred
+            if seat.holder in self._held:
+                self._held[seat.holder] += 1
+            if (at := seat.holder or target) in self._held:
                 self._load[at] += 1
-                self._ordered[at] += place.ordered and place.preferred == at
+                self._ordered[at] += seat.ordered and seat.preferred == at
         self._by_order: dict[str, int] = {}  # quotas that an operator's moves have fixed
         self._base, self._extra = self._divided()
 
@@ -278,25 +278,25 @@ class _Shares:
         """
         room = {id: self._quota(id) - held for id, held in self._held.items()}
         given: dict[str, str] = {}
-        for place in sorted(self._free, key=lambda place: not place.ordered):
-            is_reserved = place.preferred in room and not place.waits
+        for seat in sorted(self._free, key=lambda seat: not seat.ordered):
+            is_reserved = seat.preferred in room and not seat.waits
             if (
                 is_reserved
-                and place.preferred != place.avoid
-                and (place.ordered or room[place.preferred] > 0)
+                and seat.preferred != seat.avoid
+                and (seat.ordered or room[seat.preferred] > 0)
             ):
-                given[place.handle] = place.preferred
-                room[place.preferred] -= 1
-        for place in self._free:
-            if place.handle not in given:
+                given[seat.handle] = seat.preferred
+                room[seat.preferred] -= 1
+        for seat in self._free:
+            if seat.handle not in given:
                 # The best node has not failed to start this seat, has room, has not let the seat
                 # wait, and then has the most room.
-                late = place.preferred if place.waits else ""
-                avoided = place.avoid
+                late = seat.preferred if seat.waits else ""
+                avoided = seat.avoid
                 id = min(
                     room, key=lambda id: (id == avoided, room[id] <= 0, id == late, -room[id], id)
                 )
-                given[place.handle] = id
+                given[seat.handle] = id
                 room[id] -= 1
         return given, room
 
@@ -308,13 +308,13 @@ class _Shares:
         """
         room = self.assigned()[1] if self.able else {}
         round_robin = sorted((lap, id) for id, lacks in room.items() for lap in range(lacks))
-        others = (place.holder for place in self.places if place.holder not in self.able)
+        others = (seat.holder for seat in self.places if seat.holder not in self.able)
         # How many seats the nodes with lower ids release. A free seat has the holder "".
         before = sum("" < holder < me for holder in others)
         successors = [to for _, to in round_robin[before:]]
         successors += [""] * (len(mine) - len(successors))
         pairs = zip(mine, successors, strict=False)
-        return [(place, "" if to == place.avoid else to) for place, to in pairs]
+        return [(seat, "" if to == seat.avoid else to) for seat, to in pairs]
 
     def shed(self, me: str, mine: Sequence[Place], room: Mapping[str, int]) -> list[GiveUp]:
         """Release the seats above this node's quota to nodes below theirs.
@@ -330,15 +330,15 @@ class _Shares:
         if not successors:  # common case: avoid sorting thousands of seats
             return []
 
-        def release_order(place: Place) -> tuple[bool, bool, str]:
-            handed_to_me = place.preferred == me
-            return handed_to_me and place.ordered, handed_to_me, place.handle
+        def release_order(seat: Place) -> tuple[bool, bool, str]:
+            handed_to_me = seat.preferred == me
+            return handed_to_me and seat.ordered, handed_to_me, seat.handle
 
         moves: list[GiveUp] = []
         left = sorted(mine, key=release_order)
         for to in successors:
-            place = next((place for place in left if place.avoid != to), None)
-            if place is not None:
-                left.remove(place)
-                moves.append(GiveUp(place.handle, "balance", to))
+            seat = next((seat for seat in left if seat.avoid != to), None)
+            if seat is not None:
+                left.remove(seat)
+                moves.append(GiveUp(seat.handle, "balance", to))
         return moves

@@ -50,7 +50,7 @@ class FollowsLogs(Protocol):
         """
 
     def rows_between(self, bucket: Bucket, after: int, last: int) -> AsyncIterator[Sequence[Entry]]:
-        """Yield pages of the bucket's writes above the place `after`, at least up to `last`."""
+        """Yield pages of the bucket's writes above the sequence `after`, at least up to `last`."""
 
 
 @runtime_checkable

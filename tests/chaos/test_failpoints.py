@@ -57,7 +57,7 @@ SHARED = {
 MIGRATION = {
     name
     for name in failpoints.NAMES
-    if name.startswith(("migration_", "upgrade_", "fold_", "memory_"))
+    if name.startswith(("migration_", "upgrade_", "transcript_", "memory_"))
 }
 """Reached only when stored data is migrated or folded (tests/upgrade)."""
 

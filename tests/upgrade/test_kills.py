@@ -190,7 +190,7 @@ def test_a_node_that_is_killed_at_each_step_goes_on_and_then_has_the_old_logs(tm
     (company.folder / "upgrade_handler.py").write_text("async def work(turn): pass")
     points = ["upgrade_before_format", "upgrade_after_stream", "upgrade_after_format"]
     for step in STEPS:
-        points += ["fold_before_segment"] if step is MOVE_LOGS else []
+        points += ["transcript_before_segment"] if step is MOVE_LOGS else []
         points += ["upgrade_after_step", "upgrade_after_step_stored"]
 
     for point in points:

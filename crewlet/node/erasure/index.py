@@ -101,8 +101,8 @@ class Index:
                 if end.last:
                     async with aclosing(oldest_first(self._store, bucket)) as entries:
                         first = await anext(entries, None)
-                    place = self._store.sequence_of(first.revision) if first else end.last + 1
-                    await self._file.drop(name, place)
+                    sequence = self._store.sequence_of(first.revision) if first else end.last + 1
+                    await self._file.drop(name, sequence)
             self._first_event = first_event
 
     async def events(self, names: Collection[str]) -> set[int]:

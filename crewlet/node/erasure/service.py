@@ -167,7 +167,7 @@ class Erasures:
     def _awaits_adoption(self, handle: str) -> bool:
         """Whether an agent program with a copy has outlasted a restart, and has no turn.
 
-        A new turn *adopts* such a program. So even a held conversation must let that turn in, and
+        A new turn takes over such a program. So even a held conversation must let that turn in, and
         the erasure must wait for its end.
         """
         tasks = self.host.tasks

@@ -1,7 +1,8 @@
 """Finds the messages, turns and questions of a conversation, and what it has published.
 
 It searches the broker's events and rows, because they name all turns, even those of a node that is
-off. The `Index` says which of them to read. A *survey* is one conversation's part in a `Search`.
+off. The `Index` says which of them to read. Each erasure follows a shared `Search` with its own
+`Survey`.
 
 Work for a colleague belongs to the conversation too. If Ada's chat makes the lead ask Dev, then
 Dev's turn is found as well: its `root` field names the chat.

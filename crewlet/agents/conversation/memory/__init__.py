@@ -17,10 +17,12 @@ What a model reads in a turn:
 
 What the next turn remembers:
 
-10. `dialogue`: what was said, without the work between. 11. `kept`: which of that stays when there
-is too little room. 12. `room`: how much room a seat has for it. 13. `refusals`: a text that a
-provider has refused is left out. 14. `carry_over`: the row that starts the next turn. 15. `recall`:
-how a model reads again what was left out.
+10. `dialogue`: what was said, without the work between.
+11. `kept`: which of that stays when there is too little room.
+12. `room`: how much room a seat has for it.
+13. `refusals`: a text that a provider has refused is left out.
+14. `carry_over`: the row that starts the next turn.
+15. `recall`: how a model reads again what was left out.
 
 A seat's lessons, which outlast its conversations, are in `features/knowledge/learning`.
 """

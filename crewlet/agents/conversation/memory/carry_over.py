@@ -94,9 +94,8 @@ def expiry(state: LogState, now: datetime, retention: timedelta) -> Replaced | N
     old = state.messages[: max(state.turn_index, *ends)]
     kept = kept_of(said_in(old), MAX_BYTES, since)
     own = old[state.turn_index :]
-    if any(
-        metadata_of(one).kind == "summary" for one in own
-    ):  # it has expired with its oldest text
+    # A summary has expired with its oldest text.
+    if any(metadata_of(one).kind == "summary" for one in own):
         meta = Metadata(kind="summary", progress=progress_in(own), said_at=start.at)
         kept.insert(0, user_message(f"{NO_SUMMARY}\n{writes_text(state.writes.values())}", meta))
     return Replaced(count=len(old), messages=tuple(kept))

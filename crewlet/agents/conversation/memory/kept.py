@@ -220,9 +220,8 @@ def _end_of_unanswered(said: Sequence[Message], kept: Sequence[Message]) -> int:
     """
     lost = {metadata_of(one).said_at for one in said if is_reaction(one)}
     for index, message in enumerate(said):
-        if (
-            message["content"] == ANSWERED and metadata_of(message).gap
-        ):  # an earlier turn lost these
+        # The messages before such a notice lost their answers in an earlier turn.
+        if message["content"] == ANSWERED and metadata_of(message).gap:
             lost |= {metadata_of(one).said_at for one in said[:index]}
     lost -= {None, *(metadata_of(one).said_at for one in kept if is_reaction(one))}
     for end in range(len(kept), 0, -1):

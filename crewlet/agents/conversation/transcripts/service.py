@@ -198,7 +198,7 @@ class Transcripts:
             except Conflict:
                 await self.pack_with(transcript.key, transcript.copy().read_and_pack)
         except (Conflict, StoreUnavailable) as error:
-            log.info("fold_postponed", key=transcript.key, reason=str(error))
+            log.info("packing_postponed", key=transcript.key, reason=str(error))
 
     async def _erase_due(self) -> None:
         while self._erasures:
@@ -214,7 +214,7 @@ class Transcripts:
         try:
             await self.keeping.store.erase(erasure.bucket, erasure.selection, erasure.through)
         except StoreUnavailable as error:
-            log.info("fold_postponed", key=erasure.selection, reason=str(error))
+            log.info("packing_postponed", key=erasure.selection, reason=str(error))
 
 
 def logs_of(agents: AgentServices) -> Transcripts:

@@ -294,7 +294,7 @@ class Transcript:
     async def _pack_turn(self, turn: Span, until: datetime) -> None:
         if self._lacks(turn):
             await self._copies.follow(turn)
-            reached("fold_before_segment")
+            reached("transcript_before_segment")
             now = self._keeping.clock.now()
             self._packed = await self._segments.append(turn, self._packed, until, now)
-            reached("fold_after_segment")
+            reached("transcript_after_segment")

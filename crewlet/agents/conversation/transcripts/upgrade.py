@@ -141,9 +141,8 @@ async def _move(keeping: LogStorage, entry: Entry) -> None:
     try:
         old = OldLog(store, handle, msgspec.json.decode(entry.value, type=Head))
         if (latest := await old.latest()) is not None:
-            await _Moved(
-                keeping, handle, old, latest
-            ).read_and_pack()  # the sweeper erases open rows
+            # The sweeper erases open rows.
+            await _Moved(keeping, handle, old, latest).read_and_pack()
             if last := await store.get(CONVERSATIONS, f"{old.prefix}{latest.last}"):
                 await store.erase(CONVERSATIONS, old.prefix, last.revision)
     except (msgspec.MsgspecError, UnreadableRow) as error:  # the node must still start

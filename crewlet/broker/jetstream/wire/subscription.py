@@ -29,7 +29,7 @@ Deliver = Callable[[NatsMessage], None]
 
 
 class Subscriber:
-    """A NATS subscription that outlives reconnects. It is not a subscriber of the company file.
+    """A NATS subscription that outlives reconnects.
 
     `deliver` is called inside the connection's read loop. `sid` is the subscription's id in the
     NATS protocol, and `open` is False once the subscription was dropped.
