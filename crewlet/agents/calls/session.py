@@ -126,6 +126,7 @@ class AgentSession:
 
     def start_over(self) -> None:
         """Forget which outcomes were returned, because the next caller has not seen them."""
+        self._executor.told.clear()
 
     def written(self, name: str) -> bool:
         """Like `wrote`, for one tool."""
@@ -270,7 +271,7 @@ class AgentSession:
         if logged is not None:
             text = "\n".join([result.text, *remarks_on(result)])
             fields = {"failed": result.failed, "withheld": result.withheld, "spoken": spoken}
-            fields["interrupted"] = call.id in self._executor.interrupted
+            fields["interrupted"] = result.unknown and call.id in self._executor.interrupted
             await self.log.append(tool_message(call, text, result.images, **fields))
         elif spoken and self._runs_program and call.id and context is None and not result.replayed:
             # A program keeps its own messages, so the log would otherwise not show this call.
