@@ -159,6 +159,7 @@ function entriesOf({ item, comments, changes, conversation, answer, retry }) {
     // An agent's answer begins with the command for its request, which may have ended since.
     // The node's advice on that command is left out, because the page has the button.
     const said = one.turn ? one.text.replace(COMMAND_LINE, ifOpen).replace(COMMAND_ADVICE, "") : one.text;
+    if (one.text && !said.trim()) return [];
     const text = one.by === NODE ? namedOutsideQuotes(said) : said;
     const view = html`<${Comment} key=${key} comment=${{ ...one, text }} answer=${answer} />`;
     return { at: timeOf(one), view };
