@@ -101,8 +101,17 @@ class Case:
         acts = self.history.acts
         if place not in self.history.items:
             return next((one.at for one in acts if one.place == place), 0)
-        yeses = (x.at for x in acts if x.kind == "automerge" and self._covers(x, place, self.wide))
+        given = (x for x in acts if x.kind == "automerge" and self._covers(x, place, self.wide))
+        yeses = (x.at for x in given if self.wide or not self._has_ended_before(x, place))
         return min([self.history.items[place].first_given, *yeses])
+
+    def _has_ended_before(self, automerge: Act, place: str) -> bool:
+        """Whether its item was closed before people next did anything in this place."""
+        item = self.history.items.get(automerge.place)
+        if item is None or item.closed_at < automerge.at:
+            return False
+        acts = (x for x in self.history.acts if x.place == place and x.kind == "words")
+        return not any(automerge.at < x.at < item.closed_at for x in acts)
 
     def _walk(self, place: str, since: float) -> None:
         if self.lineage.get(place, NEVER) <= since and place in self.lineage:

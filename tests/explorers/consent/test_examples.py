@@ -272,3 +272,19 @@ def test_a_goal_that_a_person_makes_its_parts_blocker_ends_a_yes(ask):
     ask.approve("bob", "ENG-2")
     ask.set("ada", "ENG-2", blocked_by={"add": ["ENG-1"]})
     assert outcome(ask, "ENG-2") != "merges"
+
+
+@pytest.mark.certifies(3505)
+@pytest.mark.parametrize(("is_goal_open", "expected"), [(True, "asks"), (False, "merges")])
+def test_words_after_automerge_are_no_task_if_its_item_was_open_then(auto, is_goal_open, expected):
+    auto.file("ada", assignee="lead", automerge=True)
+    auto.call("lead", "work_create", title="A part", parent="ENG-1", assignee="bob")
+    steps = [
+        lambda: auto.comment("bob", "ENG-2", "Use tabs"),
+        lambda: auto.call("lead", "work_update", key="ENG-1", state="done"),
+    ]
+    for step in steps if is_goal_open else reversed(steps):
+        step()
+    assert not auto.history.is_open("ENG-1")
+    auto.set("ada", "ENG-2", assignee="dev")
+    assert outcome(auto, "ENG-2") == expected

@@ -209,7 +209,7 @@ class LineageReader:
                 and item.closing
                 and item.closing.position > recorded.position
             ):
-                act = replace(act, effect="lapsed")
+                act = replace(act, effect="lapsed", lapsed_at=item.closing.at)
             elif copy := recorded.is_comment and copies.get(recorded.position):
                 act = replace(act, at=copy.at, thread=copy.thread)
             acts.append(act)

@@ -93,6 +93,8 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     giver: Giver | None = None
     is_comment: bool = False
     """It was the last line of the comment at `position`."""
+    lapsed_at: datetime | None = None
+    """When its item was closed."""
 
     # Of a yes or an approving review
     commit: str = ""

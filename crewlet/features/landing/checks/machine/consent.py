@@ -159,7 +159,7 @@ def consent_of(lineage: Lineage) -> Consent:
 
     It is in force if no objection came after it, and if it covers all of the branch's work.
     """
-    automerges = [one for one in lineage.acts if one.effect == "automerge"]
+    automerges = [one for one in lineage.acts if one.effect in ("automerge", "lapsed")]
     acts = in_order([one for one in lineage.acts if not _is_task(one, automerges, lineage)])
     objections = [one for one in acts if one.is_objection]
     offs = [one for one in objections if one.effect == "off"]
@@ -208,7 +208,8 @@ def _is_task(act: Act, automerges: Sequence[Act], lineage: Lineage) -> bool:
     """Whether the act only describes the work. A no never does, nor any act after a yes for it."""
     if not act.is_task or act.effect in ("no", "brake"):
         return False
-    return not any(is_later(act, one) and lineage.covers(one, act.ancestor) for one in automerges)
+    in_force = (one for one in automerges if one.lapsed_at is None or act.at <= one.lapsed_at)
+    return not any(is_later(act, one) and lineage.covers(one, act.ancestor) for one in in_force)
 
 
 def _is_answered(act: Act, goal_yes: Act) -> bool:
