@@ -274,9 +274,6 @@ FORMS = {
     "pause": Form(
         "seat.js Pause", running_seat, ("Pause",), "Why (optional)", ("Pause",),
         lambda node, route: node.call("seat.show", handle="spare"), once=True),
-    "hold": Form(
-        "seat.js Acts", at("/seats/idle"), ("Hold",), "Reason", ("Hold",),
-        lambda node, route: node.call("seat.show", handle="idle")[0]["holds"]),
     "new item": Form(
         "new-item.js NewItem", at("/work"), ("New item",), "Title", ("File it",),
         lambda node, route: read(node, "work.ls")["items"]),
@@ -362,7 +359,8 @@ FORMS = {
     "token": Form(
         "people.js TokenForm", at("/people?tab=tokens"), ("New token",), "Name", ("Create",),
         lambda node, route: [one["name"] for one in node.call("token.ls")]),
-    "tell": Form("seat.js Acts", listening, ("Tell",), "Note", ("Tell",), comments),
+    "tell": Form(
+        "seat.js Acts", listening, ("Add a note",), "Note", ("Add the note",), comments),
     "reword": Form(
         "lessons.js Decide", proposal, ("Reword: ",), "Text", ("Reword",), lessons, once=True),
     "share": Form(

@@ -28,7 +28,7 @@ def tab(open_tab, node):
 
 
 def entries(main):
-    return main.locator(".thread > li").all_inner_texts()
+    return main.locator(".thread > li:not(.hint)").all_inner_texts()
 
 
 @pytest.mark.certifies(4204)
@@ -119,6 +119,7 @@ def test_an_erased_chat_leaves_an_open_tab_and_its_item_is_listed(node, tab):
     shows(main, "This chat was erased")
     until(lambda: "4111" not in main.inner_text(), 45)
     assert entries(main) == []
+    button(main, "Erase this chat").wait_for(state="detached")
     tab.shot("chat-erased")
     main.get_by_label("Message").fill("Hello again")
     tab.page.keyboard.press("Enter")
@@ -128,11 +129,13 @@ def test_an_erased_chat_leaves_an_open_tab_and_its_item_is_listed(node, tab):
 
 
 def test_an_erasure_in_part_lists_what_stays(node, tab):
+    file = "/srv/crewlet/data/record/2027-01-08.db.corrupt"
+
     def in_part(route):
         response = route.fetch()
         body = response.json()
         if body["rows"][0]["state"] == "done":
-            kept = [{"what": "the damaged day.db on node-0", "command": "rm day.db"}]
+            kept = [{"what": f"the damaged {file} on node-0", "command": f"rm {file}"}]
             body["rows"][0] |= {"state": "partial", "kept": kept}
         route.fulfill(response=response, json=body)
 
@@ -140,7 +143,7 @@ def test_an_erasure_in_part_lists_what_stays(node, tab):
     tab.page.route("**/acts/task.erase", in_part)
     button(main, "Erase this chat").click()
     button(tab.page.get_by_role("dialog"), "Erase").click()
-    shows(tab.page.get_by_role("dialog", name="Erased in part"), "The damaged day.db on node-0")
+    shows(tab.page.get_by_role("dialog", name="Not all of the chat is erased"), f"rm {file}")
     tab.shot("erase-partial")
 
 
@@ -149,22 +152,26 @@ def test_a_waiting_task_says_what_for_and_takes_a_signal(node, tab):
     route = send(node, "kim", "Refund Kim", handle="billing", id="refund-812")
     send(node, "lee", "Refund Lee", handle="billing", id="refund-813")
     main, dialog = tab.go(route), tab.page.get_by_role("dialog")
-    shows(main, "Waits for the signal “manager”, at most until")
+    shows(main, "Waits for the signal “manager”")
     tab.shot("chat-waits")
     main.get_by_title("Open the turn").click()
     shows(main, "find the order")
     button(main, "Send the signal manager").click()
+    shows(dialog, "It is for “Refund Kim”")
+    tab.shot("signal")
     dialog.get_by_label("Kind of value").select_option("json")
     dialog.get_by_role("textbox").fill("{approved}")
     button(dialog, "Send").click()
     shows(dialog, "This is not JSON")
     dialog.get_by_role("textbox").fill('{"approved": true}')
-    tab.shot("signal")
     button(dialog, "Send").click()
     shows(main, "signal received")
     shows(tab.go(route), "The manager said {'approved': True}.")
 
-    shows(tab.go("/seats/billing"), "refund-813")
+    shows(tab.go("/seats/billing"), "Refund Lee")
+    button(main, "Cancel the work on refund-813").click()
+    tab.shot("agent-cancel")
+    button(dialog, "Cancel").click()
     tab.shot("agent-waits")
     button(main, "Send the signal manager").click()
     dialog.get_by_role("textbox").fill("only half")
@@ -195,7 +202,7 @@ def test_each_page_and_command_marks_a_guessed_cost(node, tab):
     pages = ("/team", "/spend", "/activity", "/conversations", "/seats/support?tab=spend")
     for route in (chat, f"/turns/{turn}", f"/work/{key}", "/", *pages, "/overview"):
         shows(tab.go(route), "(a guess)")
-    shows(tab.go("/spend"), "The cost is a guess")
+    shows(tab.go("/spend"), "house-model")
     tab.shot("spend-guess")
     for words, mark in {
         ("spend",): "~",

@@ -20,7 +20,7 @@ ENDED = """() => !document.querySelector("dialog form [aria-busy=true]")"""
 # If one of these is not met, the walk has gone wrong.
 EXPECTED = (
     "Hire|New unit|Edit Octo Works|Edit Studio|Budget of Octo Works|New item|New part of|"
-    "When is|Budget of APP-1|Send APP-1 back|Pause |Hold |Tell |New message to|Publish files|"
+    "When is|Budget of APP-1|Send APP-1 back|Pause |New message to|Publish files|"
     "New table|Import a table"
 )
 
@@ -129,7 +129,7 @@ def test_each_dialog_of_the_demo_ends_in_its_effect(open_tab, fresh):
     assert not missed, walk.ends
     # An edit has nothing to do with the values that it starts with, and a note needs a turn.
     excused = {"Edit ": "Nothing was changed", "Budget of ": "Nothing was changed"}
-    excused["Tell "] = "turn"
+    excused["A note to "] = "turn"
     for title, end in walk.ends.items():
         reasons = [why for start, why in excused.items() if title.startswith(start)]
         assert end == "done" or any(why in end for why in reasons), title

@@ -39,6 +39,8 @@ units:
       - {{name: Writer, handle: writer}}
 """
 
+NOTE = "Add a note to its current work"
+
 PAGES = {
     "overview": "/overview",
     "seat": "/seats/dev",
@@ -286,27 +288,25 @@ def test_a_seat_is_paused_by_keyboard_and_held_told_and_sent_a_task(open_tab, ow
         keys.press(key)
     button(main, "Resume").click()
     button(main, "Pause").wait_for()
-    button(main, "Hold").click()
-    main.get_by_label("Reason").fill("deploy")
-    confirm(tab, "Hold")
+    own.call("seat.hold", handle="dev", reason="deploy")
     button(main, "Release deploy").click()
     button(main, "Send a message").click()
     main.get_by_role("textbox").fill("sleep")
     confirm(tab, "Send a message")
     main.locator(".summary").get_by_text("working").wait_for()
-    button(main, "Tell").click()
+    button(main, NOTE).click()
     main.get_by_role("textbox").fill("Mind the tests")
     for _ in range(2):  # a refresh must not clear what was typed
         tab.page.wait_for_event("response", lambda response: response.url.endswith("/seats/dev"))
     assert main.get_by_role("textbox").input_value() == "Mind the tests"
-    confirm(tab, "Tell")
+    confirm(tab, "Add the note")
     verbs = ("seat.pause", "seat.resume", "seat.hold", "seat.release", "send", "seat.tell")
     until(lambda: all(f'"{verb}"' in json.dumps(acts_of(own)) for verb in verbs))
-    own.call("seat.pause", handle="dev", stop_running=True)
-    main = tab.go("/seats/qa")
-    button(main, "Tell").click()
+    button(main, NOTE).click()
     main.get_by_role("textbox").fill("Hello")
-    button(tab.page.get_by_role("dialog"), "Tell").click()
+    own.call("seat.pause", handle="dev", stop_running=True)
+    button(main, NOTE).wait_for(state="detached")
+    button(tab.page.get_by_role("dialog"), "Add the note").click()
     assert "no running turn" in main.locator("dialog .failure").inner_text()
     tab.shot("seat-dialog")
 

@@ -42,7 +42,7 @@ function seatSays(row, words, text) {
 }
 
 function ended({ row, event }) {
-  const figures = [duration(Number(event.duration_s)), costOf(event.spend)];
+  const figures = [`after ${duration(Number(event.duration_s))} of work`, costOf(event.spend)];
   const words = html`<${Outcome} outcome=${textOf(event.outcome)} failed=${row.failed} />${" "}
     ${figures.filter(Boolean).join(" · ")}`;
   const texts = [event.work, event.answer || event.reason].filter(Boolean);

@@ -10,6 +10,7 @@ import { href } from "../../router.js";
 import { capital } from "../../words.js";
 
 const VERB = "task.erase";
+const REFRESH = { every: 10 };
 
 /** The command that removes an item, a page or an artifact. Each has a page with such a button. */
 const REMOVAL = /^crewlet (work|page|artifact) (?:purge|trash) ([\w-]+)/;
@@ -27,7 +28,7 @@ function Kept({ what, command }) {
   const [, kind, id] = REMOVAL.exec(command) ?? [];
   const place = PLACES[kind];
   const title = useGet(place && `/${place.root}/${id}`, place?.query).data?.title;
-  if (!place) return html`<li>${capital(what)}${command && html`<br /><code>${command}</code>`}</li>`;
+  if (!place) return html`<li>${capital(what)}${command && html`<br />On the server, <code>${command}</code> deletes all of it.`}</li>`;
   return html`<li>
     ${place.noun} <a href=${href(place.root, id)} target="_blank">
       ${kind === "work" && `${id} `}<bdi>${title ?? "…"}</bdi>
@@ -53,10 +54,11 @@ function Preview({ handle, preview: { found, tasks, questions, kept } }) {
 function Unfinished({ result: { state, pending, kept }, onClose }) {
   const nodes = pending.join(", ");
   const text = {
-    partial: "The chat is erased, but the following stays. Some of it may be this chat's.",
-    waiting: `The chat is erased, except on ${nodes}, which is off and erases it at its next start.`,
+    partial: "The messages are erased, but some stored data could not be checked, and may still have text " +
+      "of this chat. Do not count the chat as erased yet. Send this list to the person who runs your server:",
+    waiting: `The server ${nodes} is off, and still has its copy of the chat. It erases that at its next start.`,
   }[state];
-  return html`<${Dialog} title=${text ? "Erased in part" : "Still erasing"} onClose=${onClose}>
+  return html`<${Dialog} title=${text ? "Not all of the chat is erased" : "Still erasing"} onClose=${onClose}>
     <div class="stack">
       <p>${text ?? "The erasure goes on by itself. You can close this."}</p>
       ${kept.length > 0 && state !== "partial" && html`<p>These are not erased:</p>`}
@@ -83,12 +85,15 @@ export function Erase({ conversation, seats }) {
   const { role } = session.use();
   const hasAdmins = Boolean(domains.use().iam);
   const isAdmin = role === "admin" || (role === "operator" && !hasAdmins);
-  if (!isAdmin || !conversation.startsWith("chat:")) return null;
+  const mayErase = isAdmin && conversation.startsWith("chat:");
+  const row = useGet(mayErase ? "/conversations" : null, { conversation, limit: 1 }, REFRESH).data?.rows[0];
+  if (!mayErase) return null;
+  const isErased = row?.erased && seats.length === 1;
   const button = (seat) => html`<button type="button" onClick=${() => setHandle(seat)}>
     ${seats.length > 1 ? `Erase the chat with ${nameOf(seat)}` : "Erase this chat"}
   </button>`;
   const done = (result) => (result.state === "done" ? notify("The chat is erased") : setUnfinished(result));
-  return html`${seats.map(button)}
+  return html`${!isErased && seats.map(button)}
     ${handle &&
     html`<${EraseForm} handle=${handle} conversation=${conversation} onDone=${done} onClose=${() => setHandle("")} />`}
     ${unfinished && html`<${Unfinished} result=${unfinished} onClose=${() => setUnfinished(null)} />`}`;

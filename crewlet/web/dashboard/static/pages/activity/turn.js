@@ -27,7 +27,7 @@ function Summary({ turn, traceback, hasWaits }) {
     ["Started", html`<${Time} at=${turn.started_at} />`],
     turn.duration_s !== null && ["Took", duration(turn.duration_s)],
     turn.duration_s - turn.worked_s >= 1 && ["Worked for", duration(turn.worked_s)],
-    ["Attempts", number(turn.attempts)],
+    turn.attempts > 1 && ["Tries", number(turn.attempts)],
     turn.tokens > 0 && ["Tokens", number(turn.tokens)],
     ["Cost", costOf(turn.spend)],
     turn.spend.cached_tokens > 0 && ["From the cache", `${cachedShare(turn.spend)} % of the input`],
@@ -38,6 +38,11 @@ function Summary({ turn, traceback, hasWaits }) {
   ];
   return html`<${Card}>
     <${Facts} items=${facts} />
+    ${turn.outcome === "running" &&
+    html`<p class="muted small">
+      Stop lets a call or a step that is under way finish, and begins no further one. It undoes nothing, and
+      the agent does not go on unless it is asked again.
+    </p>`}
     ${turn.reason && !hasWaits &&
     html`<div class="banner ${turn.failed ? "bad" : "warn"}">
       <${turn.failed ? Said : Prose} text=${turn.reason} />

@@ -11,8 +11,9 @@ import { Sentence } from "../work/sentence.js";
 import { MakeItem } from "./make-item.js";
 import { WordsSoFar } from "./words-so-far.js";
 
-function Asked({ exchange: { sender, at, text }, isQueued }) {
-  return html`<${Message} by=${sender || "operator"} at=${at} about=${isQueued && " · not read yet"}>
+function Asked({ chat, exchange: { sender, at, text }, isQueued }) {
+  const unread = isQueued && html` · not read yet by <${Name} handle=${chat.handle} />`;
+  return html`<${Message} by=${sender || "operator"} at=${at} about=${unread}>
     <${Typed} text=${text} />
   <//>`;
 }
@@ -39,6 +40,10 @@ function Turn({ chat, turn, exchanges, isLatest }) {
     ${task && html`<li class="entry"><span /><${TaskWaits} handle=${chat.handle} id=${task.id} /></li>`}
     ${waits && !task && turn.reason &&
     html`<li class="entry"><span /><p class="muted"><${Sentence} text=${capital(turn.reason)} /></p></li>`}
+    ${isLatest && turn.outcome === "stopped" &&
+    html`<li class="entry hint"><span /><p class="muted">
+      It does not go on with that message by itself. Retry asks it to try again.
+    </p></li>`}
     <${WordsSoFar} turn=${turn} answer=${answer} />`;
 }
 

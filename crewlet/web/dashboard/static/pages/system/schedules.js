@@ -25,7 +25,7 @@ function Targets({ targets }) {
 }
 
 function Last({ last, outcome, note }) {
-  if (!outcome) return html`<span class="muted">Not due yet</span>`;
+  if (!outcome) return html`<span class="muted">None yet</span>`;
   return html`<${Time} at=${last} short />${" "}
     <${Badge} tone=${outcome === "fired" ? "" : "warn"}>${word("fire", outcome)}<//> <${Prose} text=${note} />`;
 }
@@ -60,7 +60,7 @@ const columnsOf = (open) => [
   { title: "To", cell: (row) => html`<${Targets} targets=${row.targets} />` },
   { title: "When", cell: (row) => html`<${When} ...${row} />` },
   { title: "Next", class: "nowrap", cell: (row) => html`<${Time} at=${row.next} ago />` },
-  { title: "Last due", cell: (row) => html`<${Last} ...${row} />` },
+  { title: "Last time", cell: (row) => html`<${Last} ...${row} />` },
   { title: html`<span class="unseen">Acts</span>`, cell: (row) => html`<${Acts} row=${row} open=${open} />`, class: "end" },
 ];
 
@@ -113,7 +113,7 @@ export default function Schedules({ query }) {
     <${Table} label="Schedules" columns=${columns} rows=${listed(rows, text).map(withFile)}
       rowKey=${({ scope, name }) => `${scope} ${name}`} empty="No schedule matches." />`;
   const none = html`<${Empty} icon="clock" title="No schedules">Add one, such as a summary each morning.<//>`;
-  const about = "Messages that agents get at fixed times.";
+  const about = "Messages that agents get at fixed times. Their latest answers appear on this page.";
   const add = html`<${FormButton} form=${AddSchedule} chart=${chart} label="Add" icon="plus" class="primary" />`;
   return html`<${Page} title="Schedules" about=${about} actions=${add} coverage=${coverage.use()}>
     <${Loaded} of=${useGet("/schedules", null, { every: 10 })}>

@@ -13,7 +13,8 @@ function Paused({ handle }) {
   const by = row?.paused_by_seat || row?.paused_by;
   const who = by ? `${nameOf(by)} has paused ${nameOf(handle)}` : `${nameOf(handle)} is paused`;
   return html`<b>${who}, so messages wait</b>
-    ${row?.pause_reason && html`<p dir="auto">Reason: ${row.pause_reason}</p>`}`;
+    ${row?.pause_reason && html`<p dir="auto">Reason: ${row.pause_reason}</p>`}
+    <p>After Resume it reads the waiting messages. Work that was stopped stays stopped.</p>`;
 }
 
 export function HeldBanner({ handle }) {

@@ -87,24 +87,17 @@ function Acts({ seat, working }) {
       label="Release ${reason}" primary />`;
   return html`${seat.holds.filter((hold) => !NOT_RELEASED.includes(hold)).map(release)}
     <${Pause} seat=${seat} />
-    <${ActButton} verb="seat.hold" args=${({ reason }) => ({ handle, reason })} label="Hold"
-      confirm="Hold ${name}" undoable done=${() => `${name} is held`}
-      form=${{ initial: { reason: "operator" } }}>
-      <p>Like Pause, but a restart ends it, and each reason is released by itself. For a plain break, use Pause.</p>
-      <${TextField} label="Reason" name="reason" required maxlength="60" />
-    <//>
     <${Move} seat=${seat} />
-    <${ActButton} verb="seat.tell" args=${toTurn} label="Tell" confirm="Tell ${name}">
-      <p>
-        ${working
-          ? `${name} reads your note in the middle of its current work.`
-          : `A note is for work that is under way, and ${name} has none now. Send a message to start some.`}
-      </p>
+    ${working &&
+    html`<${ActButton} verb="seat.tell" args=${toTurn} label="Add a note to its current work"
+      confirm="A note to ${name}" form=${{ label: "Add the note" }}>
+      <p>${name} reads your note in the middle of its current work.</p>
       <${TurnChoice} handle=${handle} />
       <${Message} label="Note" />
-    <//>
+    <//>`}
     <${ActButton} verb="send" args=${withText} label="Send a message" confirm="New message to ${name}"
       done=${() => sentNote(`${name} has the message`, [handle])}>
+      <p>It is one piece of work, outside any chat. Its result appears on this page, under Work.</p>
       <${Message} label="Message" /><${AutomergeField} />
     <//>`;
 }
@@ -216,9 +209,9 @@ function Summary({ handle, seat }) {
       ["State", now ? html`<${State} state=${now.state === "idle" && isAsking ? "run" : now.state} />` : seat.state],
       ["Since", now?.since && html`<${Time} at=${now.since} ago />`],
       ["Node", isFleet.use() && seat.owner ? html`<a href="#/fleet">${seat.owner}</a>` : null],
-      ["To read", open ? counted(open, "message") : null],
+      ["Waiting", open ? counted(open, "message") : null],
       ["Failed", now?.dead ? dead : null],
-      ["Last worked", seat.last_turn && html`<${Time} at=${seat.last_turn} ago />`],
+      ["Last active", seat.last_turn && html`<${Time} at=${seat.last_turn} ago />`],
     ]} />
   </div>`;
 }

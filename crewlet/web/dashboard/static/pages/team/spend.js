@@ -80,6 +80,21 @@ function Days({ usage }) {
   <//>`;
 }
 
+function Guess({ usage: { since, until } }) {
+  const { rows = [] } = useGet("/usage", { since, until, by: "model" }).data ?? {};
+  const models = rows.filter((row) => row.guessed_requests > 0).map((row) => row.key).join(", ");
+  return html`<div class="banner request" role="status">
+    <p>
+      <b>The cost is a guess, and may be too high.</b> The price of the model <bdi>${models}</bdi> was not
+      known, so a high price was assumed. Budgets are used up at that price too.
+    </p>
+    <p>
+      A price cannot be set in the browser. Ask the person who runs your server to give the model a${" "}
+      <code>price</code> in the settings file there, usually <code>company.yaml</code>.
+    </p>
+  </div>`;
+}
+
 function Totals({ usage }) {
   const { total } = usage;
   if (!usage.days.length) {
@@ -96,12 +111,7 @@ function Totals({ usage }) {
     ["Requests to models", number(total.requests)],
   ];
   return html`<${Stats} items=${stats} />
-    ${total.guessed_requests > 0 &&
-    html`<p class="banner" role="status">
-      The cost is a guess: the model's price was not known for ${counted(total.guessed_requests, "request")},
-      so a high one was counted, also against budgets. Your provider's bill may differ. Under Model, below,
-      you see which one needs a <code>price</code> in the company file.
-    </p>`}
+    ${total.guessed_requests > 0 && html`<${Guess} usage=${usage} />`}
     <${Days} usage=${usage} />`;
 }
 
@@ -146,7 +156,7 @@ function scope(budget) {
 
 const BUDGET_COLUMNS = [
   { title: "For", cell: scope },
-  { title: "Each", cell: (budget) => budget.period },
+  { title: "Per", cell: (budget) => budget.period },
   { title: "Used", width: "24%", cell: used },
   ...Object.entries({ spent: "Spent", reserved: "Reserved", left: "Left", limit: "Limit" }).map(
     ([name, title]) => ({
@@ -180,7 +190,8 @@ function Budgets({ seat }) {
   const set = html`<${FormButton} form=${BudgetForm} chart=${chart} label="Set a budget" />`;
   const none = html`<${Empty} title="No budget limits the spend" actions=${set} />`;
   const table = ({ rows }) =>
-    html`<${Table} label="Budgets" columns=${columns} rows=${rows} empty=${none} />`;
+    html`<${Table} label="Budgets" columns=${columns} rows=${rows} empty=${none} />
+      ${rows.length > 0 && html`<p class="muted small">At a limit, its agents wait until it resets or is raised.</p>`}`;
   return html`<${Card} title=${seat ? `Budgets of ${nameOf(seat)}` : "Budgets"}>
     <${Loaded} of=${budgets}>${table}<//>
   <//>`;

@@ -1,15 +1,18 @@
 // What an agent's code waits for in the middle of a task, and the form that sends it a signal.
 
-import { useGet, useOperator } from "../../api.js";
+import { get, useGet, useLoad, useOperator } from "../../api.js";
 import { Confirm, Failure, Rows, Section, SelectField, TextField, Time, notify } from "../../components.js";
 import { ActButton } from "../../components.js";
 import { html, useState } from "../../lib.js";
 import { nameOf } from "../../roster.js";
 import { useRemembered } from "../../visits.js";
+import { textOf } from "../parts/bits.js";
 
 const REFRESH = { every: 5 };
 const SHOWN = 10;
 const MOST = 1000;
+const TEXTS = 200;
+const TEXT_CHARS = 120;
 const VALUE_BYTES = 2 ** 20;
 
 const KINDS = [["text", "Text"], ["true", "Yes (true)"], ["false", "No (false)"], ["json", "A number, or other JSON"]];
@@ -28,7 +31,7 @@ function valueOf({ kind, value }) {
 }
 
 /** It stays open when the wait ends meanwhile, and the node then says why it takes no signal. */
-function SignalForm({ handle, id, name, onClose }) {
+function SignalForm({ handle, id, text, name, onClose }) {
   async function run(values, { act }) {
     const [{ note }] = await act("task.signal", { handle, id, name, value: valueOf(values) });
     if (note) throw new Error(`Not sent: ${note}`);
@@ -37,11 +40,15 @@ function SignalForm({ handle, id, name, onClose }) {
     label="Send" initial=${{ kind: "text" }} run=${run} onClose=${onClose}
     onDone=${() => notify(`${nameOf(handle)} has the signal, and goes on`)}>
     ${({ values }) => html`<p>
-        ${nameOf(handle)} goes on with <bdi>${id}</bdi> as soon as it has this value. Only the first signal
-        counts, and it cannot be taken back.
+        It is for ${text ? html`“<bdi>${text}</bdi>” (<bdi>${id}</bdi>)` : html`<bdi>${id}</bdi>`}.${" "}
+        ${nameOf(handle)} goes on as soon as it has your value. Only the first signal counts, and it cannot be
+        taken back.
       </p>
-      <${SelectField} label="Kind of value" name="kind" options=${KINDS}
-        hint="The agent's code decides which kind it expects." />
+      <p class="banner">
+        Only the code of ${nameOf(handle)} says which values it expects, and what it does with each. If you have
+        not been told, ask its developer before you send one.
+      </p>
+      <${SelectField} label="Kind of value" name="kind" options=${KINDS} />
       ${["text", "json"].includes(values.kind) &&
       html`<${TextField} label="Value" name="value" rows=${2} required maxbytes=${VALUE_BYTES} />`}`}
   <//>`;
@@ -50,7 +57,8 @@ function SignalForm({ handle, id, name, onClose }) {
 function Wait({ wait: { kind, name, until, colleagues }, onSignal }) {
   const time = until && html`<${Time} at=${until} short />`;
   const text = {
-    signal: html`Waits for the signal “<bdi>${name}</bdi>”${time && html`, at most until ${time}`}`,
+    signal: html`Waits for the signal “<bdi>${name}</bdi>”, a value that a person or a program sends it.
+      ${time && html` If none comes by ${time}, its code goes on without one and decides what to do.`}`,
     sleep: html`Waits until ${time}, and then goes on by itself`,
     consult: `Waits for an answer from ${colleagues.map(nameOf).join(", ")}`,
   }[kind];
@@ -63,36 +71,53 @@ function Wait({ wait: { kind, name, until, colleagues }, onSignal }) {
   </p>`;
 }
 
-/** Returns `waitsOf(status)`, which draws a task's waits, and the `form` that one of them has opened. */
-function useWaits() {
+/** A status has no text, so the start of each is looked up among the agent's latest messages. */
+async function readTexts(seat) {
+  const { rows } = await get("/events/details", { seat, type: "task_assigned", limit: TEXTS });
+  const sent = rows.map(({ event }) => event).filter((event) => event?.payload?.task_id).toReversed();
+  return new Map(sent.map(({ payload, text }) => [payload.task_id, textOf(text).slice(0, TEXT_CHARS)]));
+}
+
+/** For an agent's waiting `tasks`, returns their `texts` by id, `waitsOf(task)`, which draws the
+ *  waits of one, and the `form` that a wait has opened. */
+function useWaits(seat, tasks) {
   const [open, setOpen] = useState(null);
+  const options = { variant: tasks.map(({ id }) => id).join(), final: true };
+  const texts = useLoad(tasks.length > 0 && seat, readTexts, options).data ?? new Map();
   const waitsOf = ({ handle, id, waits }) => waits.map((wait) =>
     html`<${Wait} key=${wait.name} wait=${wait} onSignal=${(name) => setOpen({ handle, id, name })} />`);
-  return { waitsOf, form: open && html`<${SignalForm} ...${open} onClose=${() => setOpen(null)} />` };
+  const form = open && html`<${SignalForm} ...${open} text=${texts.get(open.id)} onClose=${() => setOpen(null)} />`;
+  return { texts, waitsOf, form };
 }
 
 /** The waits of the one task `id`. */
 export function TaskWaits({ handle, id }) {
   const { data, error, reload } = useGet(`/tasks/${encodeURIComponent(handle)}`, { id }, REFRESH);
-  const { waitsOf, form } = useWaits();
+  const { waitsOf, form } = useWaits(handle, data?.rows ?? []);
   return html`<div><${Failure} error=${error} retry=${reload} />${data?.rows.map(waitsOf)}${form}</div>`;
 }
 
-/** The agent's tasks that wait. Each is known by the name that its sender gave it. */
+/** The agent's tasks that wait. Only one with an id is listed. */
 export function WaitingTasks({ handle }) {
   const [limit, setLimit] = useRemembered("waiting", SHOWN);
   const { data, error, reload } = useGet("/tasks", { handle, state: "running", limit }, REFRESH);
-  const { waitsOf, form } = useWaits();
   const rows = data?.rows.filter(({ waits }) => waits.length) ?? [];
+  const { texts, waitsOf, form } = useWaits(handle, rows);
   const isCut = data?.rows.length === limit;
   const more = isCut && limit < MOST &&
     html`<button type="button" class="link" onClick=${() => setLimit(limit * 10)}>Show more</button>`;
   const row = (task) => html`<li class="row" key=${task.id}>
-    <div class="grow"><b><bdi>${task.id}</bdi></b>${waitsOf(task)}</div>
-    <${ActButton} verb="task.cancel" args=${{ handle, id: task.id }} label="Cancel the work" danger
+    <div class="grow">
+      <b><bdi>${texts.get(task.id)}</bdi></b> <bdi class="muted">${task.id}</bdi>${waitsOf(task)}
+    </div>
+    <${ActButton} verb="task.cancel" args=${{ handle, id: task.id }} label="Cancel the work…" danger
+      form=${{ label: "Cancel the work" }}
       name="Cancel the work on ${task.id}" confirm="Cancel the work on ${task.id}?"
       done=${([{ note }]) => note || "It is cancelled"}>
-      <p>${nameOf(handle)} stops waiting and gives no answer. It undoes the steps that its code can undo.</p>
+      <p>
+        ${nameOf(handle)} stops waiting and gives no answer. What it has done so far stays done, unless its code has
+        a way to undo that step.
+      </p>
     <//>
   </li>`;
   return html`<${Failure} error=${error} retry=${reload} />
