@@ -107,7 +107,7 @@ def _node(folder: Path) -> Iterator[Connection]:
 
 def _main(folder: Path, orders: Connection) -> None:
     logs.configure()
-    with patch.object(closed, "LOOK_S", FREE_S):
+    with patch.object(closed, "SWEEP_EVERY_S", FREE_S):
         asyncio.run(_serve(folder, orders))
 
 

@@ -158,7 +158,7 @@ def test_only_words_end_a_yes_and_the_next_request_says_so(shop, text, merges):
 
 @pytest.mark.certifies(1503)
 def test_a_go_ahead_merges_refused_work_of_a_paused_seat(shop, monkeypatch):
-    monkeypatch.setattr(lander, "LOAD_S", 1.0)
+    monkeypatch.setattr(lander, "FULL_ROUND_EVERY_S", 1.0)
     key = offered(shop)
     ada_says(shop, key, "crewlet refuse")
     shop.landing(key, "declined")

@@ -98,7 +98,7 @@ def test_a_person_can_stop_a_merge_during_its_last_check(shop, words):
 
 @pytest.mark.certifies(844)
 def test_a_yes_does_not_hold_for_a_commit_that_was_added_since(shop, monkeypatch):
-    monkeypatch.setattr(lander, "QUIET_S", 0.0)
+    monkeypatch.setattr(lander, "WAIT_AFTER_HOLD_S", 0.0)
     key = offered(shop)
     shop.commit("dev", "git switch -q crewlet/dev/eng-1; touch more")
     shop.git("dev", "git switch -q main")

@@ -606,7 +606,7 @@ def test_a_stored_no_posts_no_new_request_while_its_answer_is_on_the_way(asking,
     key = crew.file("dev")
     (first,) = shop.wait(crew.requests)
     crew.rests()
-    monkeypatch.setattr(watch, "ANSWER_S", 3600.0)
+    monkeypatch.setattr(watch, "REFUSAL_GRACE_S", 3600.0)
     looks, look = [], watch.LineageWatch.look
 
     async def counted(*args, **more):
@@ -617,7 +617,7 @@ def test_a_stored_no_posts_no_new_request_while_its_answer_is_on_the_way(asking,
     shop.wait(lambda: len(looks) > 1)
     assert [one["id"] for one in crew.requests()] == [first["id"]]
     if then == "nothing":
-        monkeypatch.setattr(watch, "ANSWER_S", 0.0)
+        monkeypatch.setattr(watch, "REFUSAL_GRACE_S", 0.0)
     elif then == "yes":
         assert "said no" in crew.run("approve", first["id"], code=3)
     else:

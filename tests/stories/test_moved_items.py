@@ -12,7 +12,7 @@ pytestmark = pytest.mark.real
 
 @pytest.fixture
 def shop(monkeypatch):
-    monkeypatch.setattr(lander, "LOAD_S", 1.0)
+    monkeypatch.setattr(lander, "FULL_ROUND_EVERY_S", 1.0)
     seats = {"dev": AUTO, "asks": AUTO | {"merge": "ask"}, "lead": {"sandbox": "off"}}
     with embedded(seats) as shop:
         for seat in ("dev", "asks"):

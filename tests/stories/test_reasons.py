@@ -25,8 +25,8 @@ A = "echo a > a.txt"
 
 @pytest.fixture
 def shop(monkeypatch):
-    monkeypatch.setattr(lander, "QUIET_S", 0.0)
-    monkeypatch.setattr(lander, "LOAD_S", 1.0)
+    monkeypatch.setattr(lander, "WAIT_AFTER_HOLD_S", 0.0)
+    monkeypatch.setattr(lander, "FULL_ROUND_EVERY_S", 1.0)
     with embedded({"dev": AUTO}) as shop:
         yield shop
 
@@ -139,7 +139,7 @@ def test_a_second_yes_in_a_comment_ends_nothing(shop):
     "breaks", ["echo BUG > bad.txt", "touch bad.outage"], ids=["base", "setup"]
 )
 def test_a_refusal_ends_the_yes_of_work_that_has_failed(breaks, monkeypatch):
-    monkeypatch.setattr(lander, "LOAD_S", 1.0)
+    monkeypatch.setattr(lander, "FULL_ROUND_EVERY_S", 1.0)
     with embedded({"dev": AUTO | {"setup": "test ! -e bad.outage"}}) as shop:
         key = shop.file("dev", *work(A, "review"), claim(), "It is right.")
         shop.after(key)

@@ -313,7 +313,7 @@ def test_after_a_rewrite_of_the_base_the_files_decide(desk):
     "how", ["merge -q --ff-only", "merge -q --squash", "merge -q --no-ff -m M"]
 )
 def test_work_that_the_owner_has_merged_by_hand_is_undone(capfd, monkeypatch, how):
-    monkeypatch.setattr("crewlet.features.landing.checks.background.lander.LOAD_S", 1.0)
+    monkeypatch.setattr("crewlet.features.landing.checks.background.lander.FULL_ROUND_EVERY_S", 1.0)
     with at_desk(capfd, {"dev": DEV | {"merge": "ask"}}) as desk:
         steps = work("echo a > a.txt; git add .; git commit -qm First; echo b > b.txt")
         key = desk.shop.file("dev", *steps)

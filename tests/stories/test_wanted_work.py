@@ -19,7 +19,7 @@ SQUASH = "git fetch -q; git reset --soft origin/main"
 
 @pytest.fixture
 def shop(monkeypatch):
-    monkeypatch.setattr(lander, "LOAD_S", 1.0)
+    monkeypatch.setattr(lander, "FULL_ROUND_EVERY_S", 1.0)
     with embedded({"dev": AUTO, "asks": AUTO | {"merge": "ask"}}) as shop:
         yield shop
 

@@ -113,7 +113,7 @@ def told_on(shop, goal, text):
 @pytest.mark.quick
 @pytest.mark.certifies(2555)
 def test_a_yes_on_the_goal_frees_its_waiting_part_and_later_ones(shop, monkeypatch):
-    monkeypatch.setattr(lander, "QUIET_S", 0.0)
+    monkeypatch.setattr(lander, "WAIT_AFTER_HOLD_S", 0.0)
     shop.call("seat.pause", handle="dev")
     goal = shop.file("ada")
     first = shop.file("dev", *work(A), parent=goal)

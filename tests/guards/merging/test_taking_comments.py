@@ -66,7 +66,7 @@ def test_a_no_is_not_lost_if_one_of_its_writes_fails(write, monkeypatch):
     owner, name = {
         "row": (LandingController, "_write"),
         "verdict": (comments, "decide"),
-        "ledger": (comments, "_record"),
+        "ledger": (comments, "_mark_handled"),
     }[write]
 
     async def down(*_):

@@ -156,7 +156,7 @@ def a_pass_is_reused_on_another_base(patch: Patches) -> None:
 @TIER.fault(f"{RETRIES}a_check_that_hangs_in_the_queue_lets_the_next_go_first", lines=(956,))
 def a_hanging_check_keeps_its_place(patch: Patches) -> None:
     """All other merges wait for its timeout."""
-    patch.set(base_lock, "GRACE_S", 86_400.0)
+    patch.set(base_lock, "SLOW_CHECK_GRACE_S", 86_400.0)
 
 
 @TIER.fault(f"{KEEPER}only_the_merged_row_of_an_item_is_kept_for_good", lines=(957,))

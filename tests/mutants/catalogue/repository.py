@@ -29,7 +29,7 @@ def lost_commits_count_as_the_items(patch: Patches) -> None:
 @TIER.fault(f"{WORK}::test_the_former_assignee_may_not_push_the_branch", lines=(988,))
 def a_new_assignee_starts_from_nothing(patch: Patches) -> None:
     """An item's branch stays with its first assignee."""
-    patch.set(ownership.BranchChooser, "_handed_over", lambda self, rows: [])
+    patch.set(ownership.BranchChooser, "_of_former_assignees", lambda self, rows: [])
 
 
 @TIER.fault(f"{WORK}::test_markers_go_back_to_the_agent", lines=(989,))

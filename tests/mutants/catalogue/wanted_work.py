@@ -20,7 +20,7 @@ SQUASH = "tests/features/landing/checks/test_after_a_squash.py"
 def a_deleted_branch_is_merged(patch: Patches) -> None:
     """The node merges a deleted branch from its own clone."""
     patch.set(sentences, "BRANCH_DELETED", "")
-    patch.set(stops, "with_branch", lambda row, *, is_deleted: row)
+    patch.set(stops, "note_deleted_branch", lambda row, *, is_deleted: row)
 
 
 @TIER.fault(f"{STORIES}::test_another_spelling_of_the_repository_changes_nothing", lines=(1343,))
@@ -63,7 +63,7 @@ def an_agents_move_stays_in_its_conversation(patch: Patches) -> None:
 @TIER.fault(f"{STOPS}::test_a_deleted_branch_ends_a_yes_but_not_the_next", lines=(1531,))
 def a_yes_outlasts_its_branch(patch: Patches) -> None:
     """A person deletes the branch to stop its merge, and it lands in their name."""
-    patch.set(stops, "with_branch", lambda row, *, is_deleted: row)
+    patch.set(stops, "note_deleted_branch", lambda row, *, is_deleted: row)
 
 
 @TIER.fault(

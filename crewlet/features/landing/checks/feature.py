@@ -53,7 +53,7 @@ from crewlet.turns.runs.state_machine import Run
 if TYPE_CHECKING:
     from crewlet.features.work.tracker.results import Detail
 
-AGAIN_S: Final = 2.0
+DEFER_S: Final = 2.0
 """How long a seat's mail is deferred after an error in one of the hooks below."""
 
 
@@ -67,14 +67,15 @@ def _may_send_help_back(company: Company, handle: str) -> bool:
 
 
 def _what_merges(
-    own: Sequence[Landing], key: str, merge: str, automerge: str, *, has_hint: bool
+    landings: Sequence[Landing], key: str, merge: str, automerge: str, *, has_hint: bool
 ) -> list[str]:
     """Return a list with the sentence that tells the agent when its work will be merged, if any.
 
-    `own` has the landings of the turn's conversation, `key` is the turn's item or '', and `merge`
-    is the merge mode. `has_hint` says that `CheckHooks._hint_for` already has a sentence for it.
+    `landings` has the landings of the turn's conversation, `key` is the turn's item or '', and
+    `merge` is the merge mode. `has_hint` says that `CheckHooks._hint_for` already has a sentence
+    for it.
     """
-    unmerged = [landing for landing in own if landing.has_work]
+    unmerged = [landing for landing in landings if landing.has_work]
     if merge == "off":
         return []
     if key and any(not landing.is_offered for landing in unmerged):
@@ -158,7 +159,7 @@ class CheckHooks:
         try:
             await answers.take_from_mail(self.controllers.of(handle, work.partition.fence), work)
         except CrewletError as error:
-            return Defer(f"the answer to a merge could not be recorded: {error}", AGAIN_S)
+            return Defer(f"the answer to a merge could not be recorded: {error}", DEFER_S)
         return None
 
     async def take_comments(self, work: PendingTurn) -> Defer | None:
@@ -174,7 +175,7 @@ class CheckHooks:
                 self.controllers.of(work.seat.handle, work.partition.fence), work
             )
         except CrewletError as error:
-            return Defer(f"a person's comment could not be recorded: {error}", AGAIN_S)
+            return Defer(f"a person's comment could not be recorded: {error}", DEFER_S)
         return None
 
     async def hear_person(self, delivery: Delivery) -> None:
@@ -212,7 +213,7 @@ class CheckHooks:
             with suppress(Rejected):  # the item was purged
                 await reviewer.skip_needless(self._host, work)
         except CrewletError as error:
-            return Defer(f"the item cannot be read: {error}", AGAIN_S)
+            return Defer(f"the item cannot be read: {error}", DEFER_S)
         return None
 
     def reasons(self, handle: str) -> list[tuple[str, str]]:
@@ -230,34 +231,45 @@ class CheckHooks:
         if state_of(turn).reviews:
             from crewlet.features.landing.checks.turn import reviewer
 
-            return await reviewer.told(self._host, turn)
+            return await reviewer.briefing(self._host, turn)
         if (spec := self._spec_of(turn)) is None or not spec.check or state_of(turn).tool_limit:
             return FeatureBriefing()
         landings = self._controller_of(turn).landings.values()
-        own = [
+        own_landings = [
             landing for landing in landings if landing.source.conversation == conversation_of(turn)
         ]
-        claim_again = [sentences.claim_again(landing) for landing in own if landing.claims]
+        claim_again = [sentences.claim_again(landing) for landing in own_landings if landing.claims]
         hint = await self._hint_for(turn)
         consent = consent_at_start(self._host, turn)
-        merging = _what_merges(
-            own, item_of(turn), consent.mode(spec.merge), consent.automerge, has_hint=bool(hint)
+        merge_rules = _what_merges(
+            own_landings,
+            item_of(turn),
+            consent.mode(spec.merge),
+            consent.automerge,
+            has_hint=bool(hint),
         )
-        if merging and item_of(turn) and spec.reviewer:
-            merging.append(sentences.reviewed_first(spec.reviewer))
+        if merge_rules and item_of(turn) and spec.reviewer:
+            merge_rules.append(sentences.reviewed_first(spec.reviewer))
         if await FinishToolSource(self._host).tools(turn):
             # It has a tool to call its work finished.
-            merging.append(sentences.WITHOUT_ITEM)
+            merge_rules.append(sentences.WITHOUT_ITEM)
             claim_again += [
-                sentences.FINISH_AGAIN for landing in own if landing.hold and not landing.claims
+                sentences.FINISH_AGAIN
+                for landing in own_landings
+                if landing.hold and not landing.claims
             ]
         elif spec.merges and asked_on_item(turn):
-            merging.append(sentences.AS_HELP)
+            merge_rules.append(sentences.AS_HELP)
         elif spec.forge and not (spec.merges and item_of(turn)):
-            merging.append("Set an item to done when its work is finished.")
+            merge_rules.append("Set an item to done when its work is finished.")
         if spec.forge:
-            merging.append(sentences.PULL_REQUEST)
-        rules = [f"Your pushed work must pass {named(spec.check)}.", *merging, *claim_again, *hint]
+            merge_rules.append(sentences.PULL_REQUEST)
+        rules = [
+            f"Your pushed work must pass {named(spec.check)}.",
+            *merge_rules,
+            *claim_again,
+            *hint,
+        ]
         if consent.instructions:
             rules.append(sentences.INSTRUCTED)
         facts = (state_of(turn).taken_out, sentences.instructed(consent.instructions))

@@ -66,7 +66,7 @@ class PostCopier:
         self._links = forges.links
         self._forge = forge
         self._people = people
-        self._one = one
+        self._event = one
         self._item = item
         self._login = login
         self._names = own_names(self._host.company(), item.assignee or "", login)
@@ -93,27 +93,27 @@ class PostCopier:
         """
         text = issues.words_of(self._post())
         if self._approves and not (self._is_edit or timing == "before_reopening"):
-            is_no_yes = text or await self._people.has_only_a_role(sender_of(self._one))
+            is_no_yes = text or await self._people.has_only_a_role(sender_of(self._event))
             await self._note(is_approval=not is_no_yes)
         if not text:
             return
-        read = read_comment(text, self._names, self._item.key)
-        is_yes = read.meaning == "go-ahead" and self._by.name in self._approvers
+        parsed = read_comment(text, self._names, self._item.key)
+        is_yes = parsed.meaning == "go-ahead" and self._by.name in self._approvers
         requests = await self._open_requests() if is_yes else []
         later = [run for run in requests if self._written_at < second_of(run.opened_at)]
         # A newer request that is not about a merge, as for a tool call, must not get this yes.
         if not all(map(asked_merge_of, later)):
-            await self._reply("early", TOO_EARLY.format(login=sender_of(self._one)))
+            await self._reply("early", TOO_EARLY.format(login=sender_of(self._event)))
             return
-        if not read.run_id and any(map(_needs_id, requests)):
+        if not parsed.run_id and any(map(_needs_id, requests)):
             await self._reply("no-id", NEEDS_ID)
         # A void command is copied as a guest's comment, which can approve nothing.
         is_stale = timing != "timely"
         is_void = self._is_edit or is_stale or (bool(later) and not await self._was_shown())
         is_void |= await self._refuses_automerge(text, is_stale=is_stale)
-        await self._announce()
-        if not (is_void or self._by.guest) and (read.meaning == "go-ahead" or read.automerge):
-            await self._watch(is_automerge=read.automerge)
+        await self._note_coming_copy()
+        if not (is_void or self._by.guest) and (parsed.meaning == "go-ahead" or parsed.automerge):
+            await self._remember_yes(is_automerge=parsed.automerge)
         by = replace(self._by, guest=self._by.guest or is_void)
         whole = issues.all_words_of(self._post())
         await self._write(text, whole, by, op_id, await self._answers_for(text))
@@ -127,13 +127,13 @@ class PostCopier:
         if not is_writers:
             await self._note(text, "" if hidden == text else hidden)
             return
-        await self._announce()
+        await self._note_coming_copy()
         by = replace(self._by, guest=True)
         await self._write(within(text, issues.BODY_BYTES), text, by, op_id, set())
 
     async def _refuses_automerge(self, text: str, *, is_stale: bool) -> bool:
         """If the post has a `crewlet automerge` that cannot count, reply why and return True."""
-        texts = (text, fields.text(post_of(self._one), "body"))
+        texts = (text, fields.text(post_of(self._event), "body"))
         if not any(sets_automerge(one, self._names, self._item.key) for one in texts):
             return False
         if self._by.guest:
@@ -154,15 +154,15 @@ class PostCopier:
 
         A review's comments on lines count as added, also on GitHub, which lists them apart.
         """
-        body = redacted_for_storage(fields.text(post_of(self._one), "body"))
-        if self._one.event == DISMISSAL or text.split() != body.split():
+        body = redacted_for_storage(fields.text(post_of(self._event), "body"))
+        if self._event.event == DISMISSAL or text.split() != body.split():
             return False
         review = self._copy.review
         return review is None or not await self._forge.lines_of(self._copy.number, review)
 
-    async def _watch(self, *, is_automerge: bool) -> None:
+    async def _remember_yes(self, *, is_automerge: bool) -> None:
         """Store that this post is a yes, in place of its writer's earlier one of that kind."""
-        id, wording = next(iter(digests_of([self._one]).items()))
+        id, wording = next(iter(digests_of([self._event]).items()))
         yes = WrittenYes(self._by.name, is_automerge, self._copy.number, id, wording.digest)
 
         def watching(link: ForgeLink) -> ForgeLink:
@@ -174,16 +174,16 @@ class PostCopier:
     async def _write(self, text: str, whole: str, by: Author, op_id: str, people: set[str]) -> None:
         position = await ForgeTracker(self._host).comment(self._item, text, by, op_id, people)
         if position and issues.may_be_cut(text):
-            await self._keep(whole, str(position))
+            await self._store_whole_text(whole, str(position))
         copy = replace(self._copy, position=position)
         await self._links.change(self._item.id, lambda link: _with_copy(link, copy))
 
-    async def _keep(self, text: str, name: str = "") -> str:
+    async def _store_whole_text(self, text: str, name: str = "") -> str:
         return await keep_text(self._host.store, self._item.id, Text(self._item.key, text), name)
 
     def _post(self) -> Payload:
         """Return the post. The text of an approving review that only thanks is left out."""
-        post = post_of(self._one)
+        post = post_of(self._event)
         if self._approves and not has_words(fields.text(post, "body"), self._names):
             return {**post, "body": ""}
         return post
@@ -200,15 +200,15 @@ class PostCopier:
             at=self._written_at,
             text=text,
             is_cut=is_cut,
-            text_key=await self._keep(hidden) if is_cut else "",
+            text_key=await self._store_whole_text(hidden) if is_cut else "",
             thread=self._copy.number,
             read_at=self._host.clock.now(),
             review=self._copy.review,
-            commit=fields.text(post_of(self._one), "commit_id") if self._approves else "",
+            commit=fields.text(post_of(self._event), "commit_id") if self._approves else "",
         )
         await self._links.change(self._item.id, lambda link: _with_uncopied(link, post))
 
-    async def _announce(self) -> None:
+    async def _note_coming_copy(self) -> None:
         """Store in the item's link that this copy is about to be written.
 
         The seat may be woken by the copy before its position is stored, and must still know its
@@ -237,11 +237,11 @@ class PostCopier:
         themselves, that person and disabled people. Anyone else answers only for themselves. A
         comment that mentions another person answers for no one else, and an edit answers nothing.
         """
-        if self._is_edit or self._people.is_disabled(sender_of(self._one)):
+        if self._is_edit or self._people.is_disabled(sender_of(self._event)):
             return set()
         handed_by = (await self._links.of_item(self._item.id)).handed_by
         is_for_another = {name.casefold() for name in mentions(text)} - self._names
-        if sender_of(self._one) == handed_by:
+        if sender_of(self._event) == handed_by:
             return set() if is_for_another else {one.ask for one in self._item.questions}
         if self._by.name in self._approvers and not is_for_another:
             return {self._by.name, self._people.author(handed_by).name, *self._host.disabled.known}
@@ -266,7 +266,7 @@ class PostCopier:
 
     async def _reply(self, kind: str, text: str) -> None:
         """Answer the post in its thread, once for each `kind`."""
-        marker = f"{kind}-{digest_of(self._one.id.encode())}"
+        marker = f"{kind}-{digest_of(self._event.id.encode())}"
         await unless_refused(self._forge.comment_once(self._copy.number, text, marker))
 
 
@@ -276,7 +276,7 @@ def _needs_id(run: Run) -> bool:
 
 
 def _with_copy(link: ForgeLink, copy: Copy) -> ForgeLink:
-    """Add the finished copy to the link, once, and clear what `_announce` has stored."""
+    """Add the finished copy to the link, once, and clear what `_note_coming_copy` has stored."""
     link = replace(link, copying=None)
     if not copy.position or any(one.position == copy.position for one in link.copies):
         return link

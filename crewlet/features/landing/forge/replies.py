@@ -55,14 +55,14 @@ async def post_replies(forges: Forges, forge: Forge, failures: ThreadFailures) -
     stored = waiting = await links.unposted(forge.address)  # the comments that have failed before
     failed: list[Entry] = []
     while True:
-        known = Freshness(level="stale")
-        page = await logs.read(CHANGES, Changes(since=since), surface="rest", freshness=known)
-        known = Freshness(level="stale", min_position=page.position)
+        freshness = Freshness(level="stale")
+        page = await logs.read(CHANGES, Changes(since=since), surface="rest", freshness=freshness)
+        freshness = Freshness(level="stale", min_position=page.position)
         seats = forges.host.company().workspaces
         new = (one for one in page.value.changes if _is_for_forge(one, seats))
         for one in dict.fromkeys([*waiting, *new]):
             is_next = all(other.key != one.key for other in failed)  # keep each item's in order
-            if not (is_next and await _post(forges, forge, one, known, failures)):
+            if not (is_next and await _post(forges, forge, one, freshness, failures)):
                 failed.append(one)
         waiting = []
         if len(failed) > MAX_UNPOSTED:
@@ -94,18 +94,18 @@ async def _post_undo(forges: Forges, forge: Forge, change: Entry, failures: Thre
     if change.field != UNDONE or not item.undone:
         return True
     text = verdict_of(f"This work was {item.undone.text}")
-    return await _posted(forge, failures, number, text, item, f"undone-{item.undone.commit}")
+    return await _post_once(forge, failures, number, text, item, f"undone-{item.undone.commit}")
 
 
 async def _post(
-    forges: Forges, forge: Forge, change: Entry, known: Freshness, failures: ThreadFailures
+    forges: Forges, forge: Forge, change: Entry, freshness: Freshness, failures: ThreadFailures
 ) -> bool:
     """Post one comment if it belongs on the forge. Return False if it must be tried again."""
     if change.field != "comment":
         return await _post_undo(forges, forge, change, failures)
     wanted = Show(key=change.key, comments=_LOOK_BACK, comments_before=int(change.new or 0) + 1)
     try:
-        shown = await forges.host.state_logs.read(SHOW, wanted, surface="rest", freshness=known)
+        shown = await forges.host.state_logs.read(SHOW, wanted, surface="rest", freshness=freshness)
     except Rejected:  # purged
         return True
     item = shown.value
@@ -113,9 +113,9 @@ async def _post(
     if link.repository != repository_key(forge.address):
         return True
     if _is_reply(change):
-        number = await _answered_in(forges, change, link, known)
+        number = await _thread_of_comment(forges, change, link, freshness)
         text = verdict_of(item.comments[-1].text)
-        return not number or await _posted(forge, failures, number, text, item)
+        return not number or await _post_once(forge, failures, number, text, item)
     if change.by != item.assignee:
         return True
     comment = item.comments[-1]
@@ -134,13 +134,13 @@ async def _post(
     if hint is not None:
         text += f"\n\n---\n\n{hint.text}"
     number = _thread_for(change, item, link, landings)
-    is_posted = await _posted(forge, failures, number, text, item)
+    is_posted = await _post_once(forge, failures, number, text, item)
     if is_posted and hint is not None:
         await hints.note(item.id, hint, number)
     return is_posted
 
 
-async def _posted(
+async def _post_once(
     forge: Forge, failures: ThreadFailures, number: int, text: str, item: Detail, name: str = ""
 ) -> bool:
     """Post `text` once for `name`, or else for the item's last comment. False means: try again."""
@@ -162,14 +162,16 @@ def _is_reply(change: Entry) -> bool:
     return change.by == NODE and change.turn == AUTOMERGE_REPLY_TAG
 
 
-async def _answered_in(forges: Forges, reply: Entry, link: ForgeLink, known: Freshness) -> int:
+async def _thread_of_comment(
+    forges: Forges, reply: Entry, link: ForgeLink, freshness: Freshness
+) -> int:
     """Return the thread of the comment that the node replies to, or 0 if it is from no forge."""
     end = start_of(reply.position)
     earlier = (one for one in link.copies if one.position < end)
     if (copy := max(earlier, key=lambda one: one.position, default=None)) is None:
         return 0
     wanted = ItemHistory(key=reply.key, since=token(copy.position))
-    page = await forges.host.state_logs.read(HISTORY, wanted, surface="rest", freshness=known)
+    page = await forges.host.state_logs.read(HISTORY, wanted, surface="rest", freshness=freshness)
     between = (one for one in page.value.changes if start_of(one.position) < end)
     return 0 if any(one.field == "comment" and not one.turn for one in between) else copy.number
 

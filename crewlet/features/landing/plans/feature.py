@@ -27,10 +27,10 @@ from crewlet.turns.runs.state_machine import Run
 if TYPE_CHECKING:
     from crewlet.features.landing.plans.requests import PlanRequestService
 
-LOOK_S: Final = 2.0
+SYNC_EVERY_S: Final = 2.0
 """How often requests are compared with their plans while one waits."""
 
-IDLE_S: Final = 30.0
+IDLE_SYNC_EVERY_S: Final = 30.0
 """The same while none waits. Only a change on another node needs that look."""
 
 LINGER_S: Final = 0.2
@@ -91,7 +91,9 @@ class Plans(PlanRequests, PlanGate):
     def __init__(self, host: Host) -> None:
         self._host = host
         self._is_in_use = True  # until a look has found that no plan waits
-        self.chore = Chore("plans", self._look, self._every_s, first_s=LOOK_S, linger_s=LINGER_S)
+        self.chore = Chore(
+            "plans", self._look, self._every_s, first_s=SYNC_EVERY_S, linger_s=LINGER_S
+        )
 
     @cached_property
     def _requests(self) -> PlanRequestService:
@@ -100,7 +102,7 @@ class Plans(PlanRequests, PlanGate):
         return PlanRequestService(self._host)
 
     def _every_s(self) -> float:
-        return LOOK_S if self._is_in_use else IDLE_S
+        return SYNC_EVERY_S if self._is_in_use else IDLE_SYNC_EVERY_S
 
     async def _look(self) -> None:
         has_tracker = any(one.name == TRACKER for one in self._host.state_logs.domains())

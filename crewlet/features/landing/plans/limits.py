@@ -37,7 +37,7 @@ HARMLESS_TOOLS: Final = frozenset(
 )
 """The node's tools that read, or write only to the tracker and the pages."""
 
-AGAIN_S: Final = 2.0
+DEFER_S: Final = 2.0
 
 _NO_WORK: Final = "Until then you can read, ask and use the tracker, but change no file."
 
@@ -68,7 +68,7 @@ async def limit(host: Host, turn: Turn, key: str) -> Outcome | None:
     try:
         found = await _membership(host, key, (one.trigger_position for one in turn.events))
     except CrewletError as error:
-        return Interrupted(reason_of(f"cannot read {key}: {error}"), AGAIN_S)
+        return Interrupted(reason_of(f"cannot read {key}: {error}"), DEFER_S)
     state = state_of(turn)
     state.plan = found.plan
     if not found.waits:
@@ -92,7 +92,7 @@ async def skip_if_waiting(host: Host, work: PendingTurn, why: str) -> Defer | No
                 await skip_message(host, work, message, why)
     except CrewletError as error:
         defer = FreeDefer if is_leased(work.messages[0].delivery) else Defer
-        return defer(f"cannot read {key}: {error}", AGAIN_S)
+        return defer(f"cannot read {key}: {error}", DEFER_S)
     return None
 
 

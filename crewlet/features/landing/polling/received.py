@@ -28,10 +28,10 @@ from crewlet.sources.github.source import GitHub
 from crewlet.storage.event_store.rows import KEEP_DAYS
 from crewlet.storage.history.arguments import EventsArgs
 
-ARRIVES_S: Final = 10.0
+WAIT_FOR_WEBHOOK_S: Final = 10.0
 """How long a new change's webhook is waited for."""
 
-ROUTED_S: Final = 2.0
+MIN_WAIT_S: Final = 2.0
 """The least wait, for a webhook that was accepted before a stop and is only routed now."""
 
 EARLY_S: Final = 2.0
@@ -41,7 +41,7 @@ LATE_S: Final = 60.0
 It can seem early, because a vendor states its time in whole seconds.
 """
 
-MOST: Final = 2000
+MAX_WEBHOOKS: Final = 2000
 """The most recorded webhooks that are read from each source."""
 
 RECORDED_S: Final = KEEP_DAYS * 86_400.0
@@ -85,7 +85,9 @@ class ReceivedWebhooks:
         if at < now - RECORDED_S and change.at <= since + OVERLAP_S:
             return True  # the node still ran then, and the record of that webhook has expired
         if not self._covered[0] <= at <= self._covered[1]:
-            await asyncio.sleep(min(ARRIVES_S, max(ROUTED_S, at + ARRIVES_S - now)))
+            await asyncio.sleep(
+                min(WAIT_FOR_WEBHOOK_S, max(MIN_WAIT_S, at + WAIT_FOR_WEBHOOK_S - now))
+            )
             await self._read(at)
         kind = f"{change.event}.{change.payload['action']}"
         for bare in self._without_body:
@@ -98,7 +100,7 @@ class ReceivedWebhooks:
 
     async def _read(self, start: float) -> None:
         """Load the webhooks that could belong to changes since `start`, except polled ones."""
-        end = self._host.clock.now().timestamp() - ARRIVES_S
+        end = self._host.clock.now().timestamp() - WAIT_FOR_WEBHOOK_S
         since = datetime.fromtimestamp(start - LATE_S, UTC)
         deliveries = await self._deliveries(since)
         self._covered = (start, end)
@@ -129,10 +131,10 @@ class ReceivedWebhooks:
         events: list[bytes] = []
         if isinstance(host.broker, RetainsEvents):
             async for page in host.broker.retained(topics.event(types.INBOUND_DELIVERY), since):
-                events = [*events, *page][-MOST:]
+                events = [*events, *page][-MAX_WEBHOOKS:]
         wanted = EventsArgs(type=types.INBOUND_DELIVERY, source=self._source.name, since=since)
         with suppress(Refused):  # no node has an event store
-            stored = await host.vitals.history.details(wanted, MOST)
+            stored = await host.vitals.history.details(wanted, MAX_WEBHOOKS)
             events += [bytes(row.event) for row in stored.rows]
         by_id = {fields.text(one, "id"): one for one in map(msgspec.json.decode, events)}
         return [one for one in by_id.values() if fields.text(one, "vendor") == self._source.name]

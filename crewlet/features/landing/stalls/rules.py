@@ -39,7 +39,7 @@ _PLANS: Final = {
     "dropped": "waits for the plan of {}, which was dropped; drop it too, or `--clear plan`",
 }
 
-SETTLING: Final = timedelta(seconds=3)
+NOTIFICATION_DELAY: Final = timedelta(seconds=3)
 """For this long after a change, its notification may still be on the way to a seat's mailbox."""
 
 
@@ -85,7 +85,7 @@ def wait_of(progress: OpenItem, facts: Facts) -> Wait:
 def shown_wait(progress: OpenItem, facts: Facts) -> Wait:
     """Like `wait_of`, but an item that has just changed is not yet called stalled."""
     wait = wait_of(progress, facts)
-    is_settling = wait == STALLED and facts.now - progress.active < SETTLING
+    is_settling = wait == STALLED and facts.now - progress.active < NOTIFICATION_DELAY
     return Wait("queued", "has just changed") if is_settling else wait
 
 

@@ -11,7 +11,7 @@ from typing import Final
 from crewlet.features.work.tracker.agents.statuses import Statuses
 from crewlet.framework.feature import Host
 
-READ_S: Final = 5.0
+READ_TIMEOUT_S: Final = 5.0
 
 
 class ItemStatuses(Statuses):
@@ -24,7 +24,7 @@ class ItemStatuses(Statuses):
         from crewlet.features.work.tracker.reads.progress import OPEN_AMONG, Among
 
         with suppress(*survey.UNREADABLE):
-            async with asyncio.timeout(READ_S):
+            async with asyncio.timeout(READ_TIMEOUT_S):
                 found = await survey.read_tracker(self._host, OPEN_AMONG, Among(keys=tuple(keys)))
                 facts = await survey.facts_about(self._host, found.items)
             return {one.item.key: rules.shown_wait(one, facts).text for one in found.items}

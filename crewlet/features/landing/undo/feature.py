@@ -29,10 +29,10 @@ from crewlet.storage.statelog.refusals import LogRefusal
 if TYPE_CHECKING:
     from crewlet.features.landing.undo.watch import RevertWatch
 
-LOOK_S: Final = 30.0
+SEARCH_EVERY_S: Final = 30.0
 """How often a base is searched for reverts."""
 
-FIRST_S: Final = 3.0
+FIRST_SEARCH_S: Final = 3.0
 """The wait before the first look, in which the lander loads the seat's landings."""
 
 VERBS: Final = Verbs[Host]()
@@ -139,7 +139,7 @@ async def _watch(host: Host, handle: str, lease: SeatLease) -> None:
     from crewlet.features.landing.undo.watch import RevertWatch
 
     look = partial(_look, _controllers(host).of(handle, lease.fence), RevertWatch(host, handle))
-    await host.chores.run(Chore(f"reverts {handle}", look, LOOK_S, first_s=FIRST_S))
+    await host.chores.run(Chore(f"reverts {handle}", look, SEARCH_EVERY_S, first_s=FIRST_SEARCH_S))
 
 
 async def _look(controller: LandingController, watch: RevertWatch) -> None:

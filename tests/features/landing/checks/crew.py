@@ -167,7 +167,8 @@ def crewed(kind, tmp_path, merge="auto", capfd=None, **top):
         patch.setenv("DEV_KEY", "sk-dev-1234567890")
         patch.setattr(shops.Shop, "_answer", lambda shop, asked: crew.answer(asked))
         patch.setattr(shops, "POLL_S", 0.1)
-        for name, seconds in {"LOOK_S": 0.2, "QUIET_S": 0.2, "LOAD_S": 1.0}.items():
+        waits = {"ROUND_EVERY_S": 0.2, "WAIT_AFTER_HOLD_S": 0.2, "FULL_ROUND_EVERY_S": 1.0}
+        for name, seconds in waits.items():
             patch.setattr(lander, name, seconds)
         _crews.append(crew)
         with embedded({"dev": workspace}, roles=roles, approvers=["ada"], **top) as crew.shop:

@@ -75,7 +75,7 @@ def relay(monkeypatch):
     model = Relay()
     monkeypatch.setattr(shops.Shop, "_answer", model.answer)
     monkeypatch.setattr(shops, "POLL_S", 0.1)
-    monkeypatch.setattr(lander, "LOAD_S", 0.3)
+    monkeypatch.setattr(lander, "FULL_ROUND_EVERY_S", 0.3)
     return model
 
 

@@ -20,8 +20,8 @@ DEBUG = setting("level", "debug")
 
 @pytest.fixture
 def shop(monkeypatch):
-    monkeypatch.setattr(lander, "LOOK_S", 0.3)
-    monkeypatch.setattr(lander, "LOAD_S", 0.3)
+    monkeypatch.setattr(lander, "ROUND_EVERY_S", 0.3)
+    monkeypatch.setattr(lander, "FULL_ROUND_EVERY_S", 0.3)
     with embedded({"dev": AUTO}) as shop:
         shop.commit("dev", SETTINGS)
         edits = f"{setting('timeout', 1)}; {setting('retries', 3)}"

@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.real, pytest.mark.certifies(356)]
 
 
 def test_closing_an_item_frees_its_checkout_and_saves_its_work(tmp_path, origin, monkeypatch):  # noqa: F811
-    monkeypatch.setattr("crewlet.features.landing.checks.background.closed.LOOK_S", 0.2)
+    monkeypatch.setattr("crewlet.features.landing.checks.background.closed.SWEEP_EVERY_S", 0.2)
     handler = {"command": ["sh", "-c", 'echo x > "$CREWLET_WORKSPACE/draft"']}
     workspace = {"repo": str(origin), "sandbox": "off"}
 

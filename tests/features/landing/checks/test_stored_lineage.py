@@ -69,7 +69,7 @@ def lead_files(crew):
 @pytest.mark.certifies(3009)
 def test_old_parts_are_erased_only_once_no_open_work_descends_from_them(crew, monkeypatch):
     shop = crew.shop
-    monkeypatch.setattr(sweep, "KEPT", timedelta(0))
+    monkeypatch.setattr(sweep, "MIN_AGE", timedelta(0))
     with crew.gated():
         lead_files(crew)
         shop.call("workspace.automerge", key="ENG-1")
@@ -84,7 +84,7 @@ def test_old_parts_are_erased_only_once_no_open_work_descends_from_them(crew, mo
 @pytest.mark.quick
 @pytest.mark.certifies(3009)
 def test_the_record_of_a_chat_has_no_age_until_its_delayed_task_is_due(crew, monkeypatch):
-    monkeypatch.setattr(sweep, "KEPT", timedelta(0))
+    monkeypatch.setattr(sweep, "MIN_AGE", timedelta(0))
     for delay_s in (86_400, 0.1):  # the second task changes the record again
         crew.shop.call("send", handle="lead", text="Hello", conversation="plans", delay_s=delay_s)
     crew.shop.wait(lambda: len(crew.shop.call("task.delayed")) == 1)

@@ -79,8 +79,8 @@ class Desk:
 def at_desk(capfd, seats=None, **top):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(shops, "POLL_S", 0.05)
-        patch.setattr(lander, "LOOK_S", 0.2)
-        patch.setattr(feature, "FIRST_S", 0.2)
-        patch.setattr(feature, "LOOK_S", 0.5)
+        patch.setattr(lander, "ROUND_EVERY_S", 0.2)
+        patch.setattr(feature, "FIRST_SEARCH_S", 0.2)
+        patch.setattr(feature, "SEARCH_EVERY_S", 0.5)
         with embedded(seats or {"dev": DEV}, **top) as shop:
             yield Desk(shop, capfd)

@@ -45,23 +45,23 @@ from crewlet.features.landing.checks.turn.claims import can_mend
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import SeatView
 
-LOOK_S: Final = 2.0
+ROUND_EVERY_S: Final = 2.0
 """The wait between two rounds, unless a landing changes earlier."""
 
-LOAD_S: Final = 30.0
+FULL_ROUND_EVERY_S: Final = 30.0
 """The period of the slower work: to reload the landings, look at idle ones, and fetch bases."""
 
-QUIET_S: Final = 10.0
+WAIT_AFTER_HOLD_S: Final = 10.0
 """The wait after a hold has ended. That usually wakes the agent, and its turn should go first."""
 
-AGAIN_S: Final = (5.0, 10.0, 30.0, 60.0, 120.0, *[300.0] * 11)
+RETRY_WAITS_S: Final = (5.0, 10.0, 30.0, 60.0, 120.0, *[300.0] * 11)
 """The waits after errors such as an unreachable repository. After that hour a person is asked."""
 
 RECHECKS_AT_ONCE: Final = 2
 """How many of a seat's branches that are not yet approved may be checked at once."""
 
-_AT_REST: Final = ("pushed", "passed", "declined", "submitted")
-"""The states in which a landing needs a look only every LOAD_S."""
+_IDLE_STATES: Final = ("pushed", "passed", "declined", "submitted")
+"""The states in which a landing needs a look only every FULL_ROUND_EVERY_S."""
 
 _ERRORS: Final = (BrokerError, CrewletError, GitFailed, Damaged, OSError)
 
@@ -71,7 +71,7 @@ log = structlog.get_logger(__name__)
 class Lander:
     """The lander of one seat.
 
-    `_tasks` has the running check or merge of each landing. `_free_since` has, for each held
+    `_tasks` has the running check or merge of each landing. `_hold_ended_at` has, for each held
     landing, since when its hold has been seen to be over.
     """
 
@@ -81,7 +81,7 @@ class Lander:
         self._seat = controller.seat
         self._lease = lease
         self._tasks: dict[str, asyncio.Task[None]] = {}
-        self._free_since: dict[str, float] = {}
+        self._hold_ended_at: dict[str, float] = {}
         self._loaded_at = 0.0
         self._has_watched = False
         self._lineage_watch = LineageWatch(controller)
@@ -92,12 +92,14 @@ class Lander:
 
         await answers.take_published(self._controller)
         self._loaded_at = self._now()
-        # This runs separately from `_look`, so that a slow fetch delays no person's answer.
+        # This runs separately from `_run_round`, so that a slow fetch delays no person's answer.
         watch = partial(
             self._watch_bases, MergesByHand(self._controller), LeftoverFinder(self._controller)
         )
-        bases = Chore(f"bases {self._seat}", watch, LOAD_S)
-        looks = Chore(f"landings {self._seat}", self._look, LOOK_S, wake=self._controller.changed)
+        bases = Chore(f"bases {self._seat}", watch, FULL_ROUND_EVERY_S)
+        looks = Chore(
+            f"landings {self._seat}", self._run_round, ROUND_EVERY_S, wake=self._controller.changed
+        )
         watching = self._host.chores.create_task(bases)
         try:
             await self._host.chores.run(looks)
@@ -107,38 +109,41 @@ class Lander:
     async def _watch_bases(self, merges: MergesByHand, leftovers: LeftoverFinder) -> None:
         """Look for work that a person has merged by hand, and for work that was left over."""
         if self._has_watched:  # not at the start, when the lander may have a merge to end
-            with self._logging(), suppress(Fenced):  # the lander is about to be stopped
+            with self._logging_errors(), suppress(Fenced):  # the lander is about to be stopped
                 await merges.look()
         self._has_watched = True
-        with self._logging(), suppress(Fenced):
+        with self._logging_errors(), suppress(Fenced):
             await leftovers.look()
 
-    async def _look(self) -> None:
+    async def _run_round(self) -> None:
         """Do one round: take people's answers, and move each open branch on.
 
-        Every LOAD_S the round `is_full`: it reloads the landings, and also looks at the idle ones.
+        Every FULL_ROUND_EVERY_S the round `is_full`: it reloads the landings, and also looks at the
+        idle ones.
         """
         landings = self._controller.landings
-        if is_full := self._now() - self._loaded_at >= LOAD_S:
+        if is_full := self._now() - self._loaded_at >= FULL_ROUND_EVERY_S:
             self._loaded_at = self._now()
-        with self._logging():
+        with self._logging_errors():
             if is_full and landings:
                 await self._controller.load()
                 await answers.take_ahead(self._controller)
             await answers.take_all(self._controller)
         for landing in list(landings.values()):
-            if is_full or landing.effects or landing.moves or landing.state not in _AT_REST:
-                with self._logging():
-                    await self._look_at(landing, is_full=is_full)
+            if is_full or landing.effects or landing.moves or landing.state not in _IDLE_STATES:
+                with self._logging_errors():
+                    await self._take_next_step(landing, is_full=is_full)
         for landing in list(landings.values()) if is_full else ():
-            with self._logging():
+            with self._logging_errors():
                 await tell_on_items(self._host, landing)
-        self._free_since = {id: since for id, since in self._free_since.items() if id in landings}
+        self._hold_ended_at = {
+            id: since for id, since in self._hold_ended_at.items() if id in landings
+        }
         for id, task in self._tasks.items():
             if id not in landings or landings[id].state in ("pushed", "declined"):
                 task.cancel()  # the work was sent back, refused or ended, so its check is useless
 
-    async def _look_at(self, landing: Landing, *, is_full: bool) -> None:
+    async def _take_next_step(self, landing: Landing, *, is_full: bool) -> None:
         """Do the next step for one branch. After its pending effects, the first case applies:
 
         - Its workspace, its repository, its check or an item is gone: withdraw it.
@@ -156,28 +161,28 @@ class Lander:
             landing = await controller.apply(landing, pull_inputs.Left())
         if landing.state in ENDED:
             return
-        landing = await self._after_moves(landing)
+        landing = await self._apply_moves_back(landing)
         is_moved = spec is not None and not is_same_repo(self._host, spec.repo, landing.repo)
         if spec is None or is_moved or (landing.check and not spec.check):
             await controller.apply(landing, inputs.Withdrawn())
-        elif lost := await self._lost(landing):
+        elif lost := await self._lost_items(landing):
             await controller.apply(landing, inputs.Withdrawn(lost))
-        elif consent := await self._after_yes(landing):
+        elif consent := await self._consent_that_ends_yes(landing):
             await controller.apply(landing, inputs.ActsRead(consent))
         elif landing.state == "waiting":
-            if not await self._hold(landing):
+            if not await self._store_hold(landing):
                 await self._lineage_watch.look(landing, spec.merge, is_full=is_full)
         elif landing.state == "declined" and not landing.stopped_by:  # its request has expired
             await self._lineage_watch.look(landing, spec.merge, is_full=bool(landing.items))
-        elif (asked := landing.open_review) and asked.reviewer == spec.reviewer:
-            if opinion := await reviewer.verdict_on(self._host, landing, asked):
+        elif (review := landing.open_review) and review.reviewer == spec.reviewer:
+            if opinion := await reviewer.verdict_on(self._host, landing, review):
                 rounds = spec.check_retries if can_mend(self._host.company(), self._seat) else 0
                 await controller.apply(landing, inputs.Reviewed(opinion, rounds))
                 controller.changed.set()
         elif landing.id not in self._tasks and await self._is_due(landing, is_full=is_full):
             self._start(landing)
 
-    async def _after_yes(self, landing: Landing) -> Consent | None:
+    async def _consent_that_ends_yes(self, landing: Landing) -> Consent | None:
         """Return what people have done if that ends the landing's yes.
 
         With an open pull request, the task that reads the forge does this.
@@ -187,7 +192,7 @@ class Lander:
         consent = await read_consent(self._host, landing, exact=False)
         return consent if consent.ending(landing.yes) else None
 
-    async def _after_moves(self, landing: Landing) -> Landing:
+    async def _apply_moves_back(self, landing: Landing) -> Landing:
         """Apply the moves of its items back to `todo` or `doing`, except a running turn's own."""
         if landing.moves:
             async with self._controller.locked(landing) as apply:
@@ -196,7 +201,7 @@ class Lander:
                     landing = await apply(inputs.MovedBack(move))
         return await take_moves(self._controller, landing)
 
-    async def _lost(self, landing: Landing) -> tuple[str, ...]:
+    async def _lost_items(self, landing: Landing) -> tuple[str, ...]:
         """Return the keys of the branch's items that were closed or taken from the seat.
 
         An exact read costs a write to the tracker's log. So it is made only to confirm a cheap one.
@@ -205,7 +210,7 @@ class Lander:
             return ()
         return await HoldFinder(self._host, self._seat, exact=True).lost(landing)
 
-    async def _hold(self, landing: Landing) -> bool:
+    async def _store_hold(self, landing: Landing) -> bool:
         """If an item holds the work, as with an open question, store that and return True."""
         hold = await HoldFinder(self._host, self._seat, exact=False).on_items(landing)
         if hold is not None:
@@ -225,23 +230,23 @@ class Lander:
             return not landing.in_turn
         turns = self._host.turns.all_of(self._seat)
         if any(turn.conversation == landing.source.conversation for turn in turns):
-            self._free_since.pop(landing.id, None)
+            self._hold_ended_at.pop(landing.id, None)
             return False
         if landing.state == "reviewing":
             return True
         if landing.state == "held":
-            return await self._is_free(landing)
+            return await self._has_hold_ended(landing)
         if landing.state != "failed" or landing.check is None or landing.check.reason != "base":
             return False
         return is_full or retries.is_setup_due(landing, self._host.clock.now())
 
-    async def _is_free(self, landing: Landing) -> bool:
+    async def _has_hold_ended(self, landing: Landing) -> bool:
         """Whether the hold has ended, and no turn is going to take up the work."""
-        since = self._free_since.setdefault(landing.id, self._now())
+        since = self._hold_ended_at.setdefault(landing.id, self._now())
         if hold := await HoldFinder(self._host, self._seat, exact=False).on_items(landing):
-            del self._free_since[landing.id]
+            del self._hold_ended_at[landing.id]
             if hold != landing.hold:
-                await self._hold(landing)
+                await self._store_hold(landing)
             return False
         if landing.hold is not None and landing.hold.code == PAUSED:
             if await self._host.is_paused(self._seat):
@@ -250,9 +255,9 @@ class Lander:
             # new message may still wait in the mailbox, so the tests below apply.
             if landing.needs_claim:
                 return True
-        if self._now() - since < QUIET_S:
+        if self._now() - since < WAIT_AFTER_HOLD_S:
             return False
-        del self._free_since[landing.id]
+        del self._hold_ended_at[landing.id]
         if await has_mail(self._host, self._seat):
             return False
         if not (landing.items or landing.is_claimed or await is_idle(self._host, landing)):
@@ -264,33 +269,35 @@ class Lander:
     def _start(self, landing: Landing) -> None:
         """Start a task that checks and merges the branch, if this node's lease is still safe."""
         if self._lease.may_start(self._now()):
-            task = asyncio.create_task(self._keep_trying(landing), name=f"landing {landing.branch}")
-            task.add_done_callback(partial(self._ended, landing.id))
+            task = asyncio.create_task(
+                self._check_with_retries(landing), name=f"landing {landing.branch}"
+            )
+            task.add_done_callback(partial(self._on_task_done, landing.id))
             self._tasks[landing.id] = task
 
-    def _ended(self, id: str, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, id: str, task: asyncio.Task[None]) -> None:
         del self._tasks[id]
         self._controller.doing.pop(id, None)
         if not task.cancelled() and (error := task.exception()):
             log.error("landing_failed", seat=self._seat, exc_info=error)
 
-    async def _keep_trying(self, landing: Landing) -> None:
+    async def _check_with_retries(self, landing: Landing) -> None:
         """Check and merge the branch, and retry after errors. If they last, ask a person."""
-        for wait_s in AGAIN_S:
+        for wait_s in RETRY_WAITS_S:
             try:
                 with suppress(inputs.Stale):
-                    await self._advance(await self._controller.apply(landing))
+                    await self._check_if_due(await self._controller.apply(landing))
                 return
             except _ERRORS as error:
                 reason = one_line(str(error), 300)
             log.warning("landing_delayed", seat=self._seat, branch=landing.branch, error=reason)
             self._report(landing, f"is tried again after an error: {reason}")
             await asyncio.sleep(wait_s)
-        with self._logging():
+        with self._logging_errors():
             refusal = f"Not merged: {reason}. Remove the cause, and then say yes."
             await self._controller.apply(landing, inputs.Refused(landing.head, refusal))
 
-    async def _advance(self, landing: Landing) -> None:
+    async def _check_if_due(self, landing: Landing) -> None:
         """Check and merge the branch if its state still calls for that."""
         report = partial(self._report, landing)
         merger = Merger(
@@ -338,7 +345,7 @@ class Lander:
         return self._host.clock.monotonic()
 
     @contextmanager
-    def _logging(self) -> Iterator[None]:
+    def _logging_errors(self) -> Iterator[None]:
         """Log an error of the block and go on. The next round tries again."""
         try:
             with suppress(inputs.Stale):
@@ -354,24 +361,26 @@ async def check_again(host: Host, merger: Merger, tips: Tips) -> None:
     """
     landing = merger.landing
     found = await merger.attempt(tips, landing.check)
-    if _mender(host, landing, found) == "person" and retries.needs_second_try(found, landing.check):
+    if _who_must_fix(host, landing, found) == "person" and retries.needs_second_try(
+        found, landing.check
+    ):
         found = await merger.attempt(await merger.fetch(landing.base), found)
     if found.verdict == "failed":
-        await merger.apply(inputs.Failed(found, _mender(host, landing, found), in_turn=False))
+        await merger.apply(inputs.Failed(found, _who_must_fix(host, landing, found), in_turn=False))
 
 
-def _mender(host: Host, landing: Landing, found: Finding) -> Mender:
+def _who_must_fix(host: Host, landing: Landing, check_result: Finding) -> Mender:
     """Return who must act on a failure: the agent if it can, and else the node or a person.
 
     An undo needs no model, so only a person gives a revert to the agent.
     """
     if (
-        found.reason != "base"
+        check_result.reason != "base"
         and can_mend(host.company(), landing.seat)
         and not landing.is_nodes_revert
     ):
         return "agent"
-    return retries.mender_of(found, landing.rechecks + 1)
+    return retries.mender_of(check_result, landing.rechecks + 1)
 
 
 def job_for(controller: LandingController, landing: Landing) -> Job:

@@ -25,7 +25,7 @@ from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 
-WATCHED: Final = timedelta(days=1)
+WATCH_FOR: Final = timedelta(days=1)
 """For how long the node checks whether a person has merged or deleted a left-over branch."""
 
 
@@ -51,30 +51,32 @@ class LeftoverFinder:
             if landing.state == "held":
                 await self._offer_if_stranded(landing)
         for landing in list(controller.unmerged.values()):
-            if landing.left_at is not None and self._host.clock.now() - landing.left_at > WATCHED:
+            if landing.left_at is not None and self._host.clock.now() - landing.left_at > WATCH_FOR:
                 del controller.unmerged[landing.id]
         landings = list(filter(leftover_rules.is_at_rest, controller.unmerged.values()))
         landings = [
-            landing for landing in landings if landing.left_at or await self._has_ended(landing)
+            landing
+            for landing in landings
+            if landing.left_at or await self._has_task_ended(landing)
         ]
         gone = []
-        if here := [
+        if in_this_repo := [
             landing for landing in landings if is_same_repo(self._host, landing.repo, spec.repo)
         ]:
-            gone = await self._gone(await workspaces.repository(spec), here)
+            gone = await self._merged_or_deleted(await workspaces.repository(spec), in_this_repo)
         for landing in landings:
             if landing in gone:
                 await self._apply(landing, inputs.Cleared())
             elif landing.left_at is None:
-                await self._apply(landing, await self._ending_of(landing))
+                await self._apply(landing, await self._input_after_task(landing))
 
     async def _load(self) -> None:
         """Load the seat's unmerged landings, except those that were left over too long ago."""
         controller = self._controller
         now = self._host.clock.now()
-        for note in await controller.store.unmerged(self._seat):
-            if not note.is_left or now - note.at <= WATCHED:
-                await controller.load_unmerged(note.id)
+        for entry in await controller.store.unmerged(self._seat):
+            if not entry.is_left or now - entry.at <= WATCH_FOR:
+                await controller.load_unmerged(entry.id)
 
         self._is_loaded = True
 
@@ -97,14 +99,14 @@ class LeftoverFinder:
             ids = (*landing.source.given_up, *(one.id for one in channels))
             await self._apply(landing, inputs.Stranded(ids, may_have_guests(self._host)))
 
-    async def _has_ended(self, landing: Landing) -> bool:
+    async def _has_task_ended(self, landing: Landing) -> bool:
         """Whether the branch's task is over: no item, question or message can lead to a turn."""
         if {"todo", "doing"} & await self._item_states(landing):
             return False
         channels = await colleagues.unsettled(self._host, landing)
         return all(one.state == "closed" for one in channels) and await is_idle(self._host, landing)
 
-    async def _ending_of(self, landing: Landing) -> inputs.Input:
+    async def _input_after_task(self, landing: Landing) -> inputs.Input:
         """Return the input for a branch whose task has ended: forget it, or report it."""
         if "dropped" in await self._item_states(landing):
             return inputs.Cleared()
@@ -114,7 +116,9 @@ class LeftoverFinder:
         items = [await read_item(self._host.state_logs, key, stale=True) for key in landing.keys]
         return {item.state for item in items if item is not None}
 
-    async def _gone(self, repository: Repository, landings: list[Landing]) -> list[Landing]:
+    async def _merged_or_deleted(
+        self, repository: Repository, landings: list[Landing]
+    ) -> list[Landing]:
         """Return the branches that a person has deleted or merged. One fetch serves all."""
         refs = await repository.fetch(
             *{name for landing in landings for name in (landing.base, landing.branch)}
@@ -122,22 +126,22 @@ class LeftoverFinder:
         gone = [
             landing
             for landing in landings
-            if await self._is_gone(repository, *_tips(landing, refs))
+            if await self._is_merged_or_deleted(repository, *_tips(landing, refs))
         ]
         self._compared = {_tips(landing, refs) for landing in landings if landing not in gone}
         return gone
 
-    async def _is_gone(self, repository: Repository, base: str, head: str) -> bool:
+    async def _is_merged_or_deleted(self, repository: Repository, base: str, head: str) -> bool:
         if (base, head) in self._compared:
             return False
         return not head or await repository.contains(base, head)
 
-    async def _apply(self, landing: Landing, given: inputs.Input) -> None:
+    async def _apply(self, landing: Landing, input: inputs.Input) -> None:
         """Apply the input, unless a turn or a person has changed the landing since it was read."""
         with suppress(inputs.Stale):  # its item was purged, or another seat has the branch
             async with self._controller.locked(landing) as apply:
                 if await apply(None) == landing:
-                    await apply(given)
+                    await apply(input)
         await self._controller.load_unmerged(landing.id)
 
 

@@ -31,11 +31,11 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.storage.landings import KEPT, LandingStore
 from crewlet.framework.feature import Host
 
-MERGED_STAYS: Final = timedelta(days=7)
+KEEP_MERGED_BRANCH: Final = timedelta(days=7)
 """How long a merged branch is kept before it is deleted."""
 
-FIRST_S: Final = 120.0
-AGAIN_S: Final = 6 * 3600.0
+FIRST_TIDY_S: Final = 120.0
+TIDY_EVERY_S: Final = 6 * 3600.0
 
 BASES: Final = StoreTable(
     LANDINGS,
@@ -54,23 +54,26 @@ async def upkeep(host: Host) -> AsyncIterator[None]:
     """Run the upkeep in the background for as long as the block lasts."""
     async with AsyncExitStack() as owner:
         if (workspaces := host.workspaces()) is not None:
-            await _keep_bases(host, workspaces)  # before the person can switch to another branch
+            # Before the person can switch to another branch.
+            await _remember_bases(host, workspaces)
             recover = partial(_recover_merges, host, workspaces)
             tidy = partial(_tidy, host, workspaces)
             host.chores.start(Chore("cut-merges", recover, None, is_once=True), owner)
-            host.chores.start(Chore("repositories", tidy, AGAIN_S, first_s=FIRST_S), owner)
+            host.chores.start(
+                Chore("repositories", tidy, TIDY_EVERY_S, first_s=FIRST_TIDY_S), owner
+            )
         yield
 
 
 async def _recover_merges(host: Host, workspaces: Workspaces) -> None:
     for repo in {spec.repo for spec in _in_checkouts(host, workspaces) if spec.merges}:
-        with _logging(repo):
+        with _logging_errors(repo):
             for checkout in await checkouts_of(workspaces.url_of(repo)):
                 await checkout.recover()
 
 
 async def _tidy(host: Host, workspaces: Workspaces) -> None:
-    await _keep_bases(host, workspaces)
+    await _remember_bases(host, workspaces)
     await delete_merged_branches(host, workspaces, host.clock.now())
 
 
@@ -80,7 +83,7 @@ def _in_checkouts(host: Host, workspaces: Workspaces) -> list[WorkspaceSpec]:
     return [spec for spec in specs if spec.repo and is_checkout(workspaces.url_of(spec.repo))]
 
 
-async def _keep_bases(host: Host, workspaces: Workspaces) -> None:
+async def _remember_bases(host: Host, workspaces: Workspaces) -> None:
     """Remember the base branch of each person's checkout whose `workspace` names none.
 
     The name is also put into the shared store, for other nodes and for a backup, which may be
@@ -88,7 +91,7 @@ async def _keep_bases(host: Host, workspaces: Workspaces) -> None:
     """
     specs = {spec.repo: spec for spec in _in_checkouts(host, workspaces) if not spec.base}
     for spec in specs.values():
-        with _logging(spec.repo):
+        with _logging_errors(spec.repo):
             repository = await workspaces.repository(spec)
             keys = workspaces.keys_of(repository.url)
             stored = {key: await BASES.get(host.store, key) or "" for key in keys}
@@ -102,14 +105,14 @@ async def delete_merged_branches(host: Host, workspaces: Workspaces, now: dateti
     """Delete the branches of this node's seats that were merged a week ago, and not used since."""
     specs = {seat: spec for seat, spec in host.company().workspaces.items() if spec.merges}
     store = LandingStore(host.store)
-    until = now - MERGED_STAYS
+    until = now - KEEP_MERGED_BRANCH
     merges = await store.merged_since(until - KEPT, until) if specs else []
     for seat, spec in specs.items():
         own = (one for one in merges if one.seat == seat)
         ids = {one.branch: one.id for one in own if is_same_repo(host, one.repo, spec.repo)}
         if not ids or host.fleet.owner_of(seat) != host.node_id:
             continue
-        with _logging(spec.repo):
+        with _logging_errors(spec.repo):
             repository = await workspaces.repository(spec)
             for branch in await repository.existing(list(ids)):
                 landing = await store.get(ids[branch])
@@ -133,13 +136,13 @@ async def _delete(repository: Repository, landing: Landing) -> None:
         return
     work = MergedWork(repository.clone.path, landing.merge, base)
     if not await work.later_commits(head) and await work.is_on_base():
-        with _logging(landing.repo):
+        with _logging_errors(landing.repo):
             await repository.push(landing.branch, head, "")
             log.info("merged_branch_deleted", seat=landing.seat, branch=landing.branch, head=head)
 
 
 @contextmanager
-def _logging(repo: str) -> Iterator[None]:
+def _logging_errors(repo: str) -> Iterator[None]:
     try:
         yield
     except (CrewletError, GitFailed, OSError) as error:

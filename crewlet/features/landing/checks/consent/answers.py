@@ -1,5 +1,8 @@
 """Applies a person's answer to a request to merge to the branch that it is about.
 
+`take` applies one answer. The other functions find answers: in the stored requests, in a turn's
+messages, or in a mailbox that no turn is reading.
+
 The request is stored as a run, and the branch's state as a landing. This carries the answer from
 the one to the other, also while the seat is paused. The answer starts no turn of the agent.
 """
@@ -28,27 +31,31 @@ async def take(controller: LandingController, run: Run) -> None:
     approved.
     """
     # The commit and base, or None if it is no request to merge.
-    asked = requests.asked_merge_of(run)
-    if asked is None or run.request is None or run.request.used_in:
+    requested_merge = requests.asked_merge_of(run)
+    if requested_merge is None or run.request is None or run.request.used_in:
         return
     verdict = run.request.verdict
     with suppress(inputs.Stale):
-        landing = await _landing_of(controller, run, asked)
+        landing = await _landing_of(controller, run, requested_merge)
         if verdict is not None:
-            decided = inputs.Decided(asked.commit, asked.base, verdict, run.run_id)
+            decided = inputs.Decided(
+                requested_merge.commit, requested_merge.base, verdict, run.run_id
+            )
             landing = await controller.apply(landing, decided)
         if landing.request == run.run_id and landing.state in ("waiting", "approved"):
             return
     await requests.end(controller.host, controller.seat, run.run_id, is_taken=verdict is not None)
 
 
-async def _landing_of(controller: LandingController, run: Run, asked: Publication) -> Landing:
+async def _landing_of(
+    controller: LandingController, run: Run, requested_merge: Publication
+) -> Landing:
     """Return the landing that a request is about. Raises Stale if the seat has no such landing."""
     spec = controller.host.company().workspaces.get(controller.seat)
     item = run.origin.work_item
     key = item.id if item is not None and item.backend == TRACKER else ""
-    blank = await controller.blank_landing(spec.repo if spec else "", asked.branch, key)
-    if not blank.repo or asked.landing not in ("", blank.id):
+    blank = await controller.blank_landing(spec.repo if spec else "", requested_merge.branch, key)
+    if not blank.repo or requested_merge.landing not in ("", blank.id):
         raise inputs.Stale("the seat has another repository now")
     return await controller.apply(blank)
 

@@ -37,14 +37,14 @@ from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import IllegalInput
 
-FOR_THE_NODE: Final = "a yes, a no or courtesy about work that waits for its merge needs no turn"
+SKIP_REASON: Final = "a yes, a no or courtesy about work that waits for its merge needs no turn"
 
 
 async def take_from_mail(controller: LandingController, work: PendingTurn) -> None:
     """Apply such comments among a turn's messages, and remove those that need no turn."""
     for message in work.messages:
         if (comment := _comment_in(controller, event_of(message))) and await comment.take():
-            await skip_message(controller.host, work, message, FOR_THE_NODE)
+            await skip_message(controller.host, work, message, SKIP_REASON)
 
 
 async def take_ahead(controller: LandingController) -> None:
@@ -56,33 +56,35 @@ async def take_ahead(controller: LandingController) -> None:
         if is_waiting(landing)
         for key in landing.keys
     }
-    taken = {one.event_id for landing in controller.landings.values() for one in landing.taken}
+    handled_ids = {
+        one.event_id for landing in controller.landings.values() for one in landing.taken
+    }
     if not keys:
         return
     async with aclosing(events_ahead(host, controller.seat)) as events:
         async for event in events:
             with suppress(CorruptEvent):
-                comment = None if event.id in taken else _comment_in(controller, event)
+                comment = None if event.id in handled_ids else _comment_in(controller, event)
                 if comment is None or comment.key not in keys:
                     continue
                 if (
                     not await host.ledger.worked(controller.seat, [event.id])
                     and await comment.take()
                 ):
-                    await _record(controller, event.id)
+                    await _mark_handled(controller, event.id)
 
 
 def _comment_in(controller: LandingController, event: Event) -> _Comment | None:
     """Return the event as a `_Comment` if it reports a person's comment on an item."""
-    found = event.value("notification", Notification, None)
-    if found is None or found.source != native.TRACKER:
+    notification = event.value("notification", Notification, None)
+    if notification is None or notification.source != native.TRACKER:
         return None
-    has_comment = native.COMMENT_NUMBER in found.metadata or native.comment_of(found)
-    is_persons = found.metadata.get("author_role") == OPERATOR
-    return _Comment(controller, event, found) if has_comment and is_persons else None
+    has_comment = native.COMMENT_NUMBER in notification.metadata or native.comment_of(notification)
+    is_persons = notification.metadata.get("author_role") == OPERATOR
+    return _Comment(controller, event, notification) if has_comment and is_persons else None
 
 
-async def _record(controller: LandingController, id: str) -> None:
+async def _mark_handled(controller: LandingController, id: str) -> None:
     """Note the message as handled, so that it starts no turn when it is delivered."""
     host = controller.host
     await host.ledger.record(
@@ -106,7 +108,7 @@ class _Comment:
         self._controller = controller
         self._host = controller.host
         self._event = event
-        self._found = found
+        self._notification = found
         self._act = act_in(found, self._host.company())
         self._position = start_of(native.position_of(found))
 
@@ -114,21 +116,24 @@ class _Comment:
         """Apply the comment to the item's passed branches. Return True if it needs no turn."""
         logs = self._host.state_logs
         # From now on, even a cheap read of the tracker must include this comment.
-        logs.raise_floor(Position.parse(native.position_of(self._found)))
+        logs.raise_floor(Position.parse(native.position_of(self._notification)))
         item = await read_item(logs, self.key, stale=True)
         landings = await self._controller.store.of_item(item.id) if item else []
         landings = [landing for landing in landings if landing.passed is not None]
         own = [landing for landing in landings if landing.seat == self._controller.seat]
-        if not own and self._controller.seat in self._found.addressed:
+        if not own and self._controller.seat in self._notification.addressed:
             return False  # the work is another seat's, and this seat is meant to read the comment
         is_only = sum(map(is_waiting, landings)) <= 1
         with suppress(Rejected, inputs.Stale):  # the item was purged, or has a new assignee
             return any(
-                [await self._take_for(landing, is_only=is_only) for landing in own or landings]
+                [
+                    await self._apply_to_landing(landing, is_only=is_only)
+                    for landing in own or landings
+                ]
             )
         return False
 
-    async def _take_for(self, landing: Landing, *, is_only: bool) -> bool:
+    async def _apply_to_landing(self, landing: Landing, *, is_only: bool) -> bool:
         """Apply the comment to one branch, and return whether it needs no turn.
 
         `is_only` says that no other branch of the item waits for its merge.
@@ -137,16 +142,16 @@ class _Comment:
         if post is None or post.reading is None:
             return False
         # Otherwise the comment came with another change of the item, which needs a turn.
-        is_only_comment = self._found.event_type.startswith("comment")
+        is_only_comment = self._notification.event_type.startswith("comment")
         if post.reading.meaning == "words":
-            return is_only_comment and await self._was_verdict(landing)
+            return is_only_comment and await self._was_stored_as_answer(landing)
         if effect == "answer" or not (is_only or post.reading.run_id):
             effect = "words"  # no other request has taken it, or it may mean two branches
         # An operator who has the name of the work's seat cannot approve that work.
         if effect == "yes" and self._act.namesake_of == landing.seat:
             effect = "words"
         if landing.seat == self._controller.seat:
-            effect = await self._given(landing) or await self._apply(
+            effect = await self._earlier_answer(landing) or await self._apply(
                 landing, post, effect, answers=answers
             )
             await hints.tell_on_items(self._host, await self._controller.apply(landing))
@@ -172,15 +177,15 @@ class _Comment:
         known = next((one.effect for one in landing.taken if one.position == self._position), None)
         return post, known or post.handled, answers_request(landing, thread, post)
 
-    async def _was_verdict(self, landing: Landing) -> bool:
+    async def _was_stored_as_answer(self, landing: Landing) -> bool:
         """Whether this comment was already stored as a yes or a no.
 
         It then stays one, even if its text would be read as words today.
         """
         taken = (one.effect for one in landing.taken if one.event_id == self._event.id)
-        return next(taken, await self._given(landing)) in ("yes", "no")
+        return next(taken, await self._earlier_answer(landing)) in ("yes", "no")
 
-    async def _given(self, landing: Landing) -> CommentEffect | None:
+    async def _earlier_answer(self, landing: Landing) -> CommentEffect | None:
         """Return the answer that an earlier delivery of this comment gave to the request."""
         run = await self._host.runs.find(landing.seat, landing.request) if landing.request else None
         if (verdict := verdict_from(self._event, run)) is None:
@@ -195,10 +200,10 @@ class _Comment:
         If the comment `answers` the landing's request, a yes or no goes to that request. Otherwise
         it goes to the landing. One that the landing no longer accepts counts as "words".
         """
-        taken = HandledComment(post.position, effect, self._event.id)
+        handled = HandledComment(post.position, effect, self._event.id)
         at = post.at if post.thread else self._event.timestamp
         if effect not in ("yes", "no"):
-            await self._controller.apply(landing, inputs.CommentHandled(taken))
+            await self._controller.apply(landing, inputs.CommentHandled(handled))
             return effect
         verdict = Verdict(
             answer="yes" if effect == "yes" else "no",
@@ -207,24 +212,26 @@ class _Comment:
             text=post.reading.reason if post.reading else "",
             event_id=self._event.id,
         )
-        if answers and await self._answer(landing, taken, verdict):
+        if answers and await self._answer(landing, handled, verdict):
             return effect
-        if taken in landing.taken:
+        if handled in landing.taken:
             return effect
         decided = inputs.Decided(landing.head, landing.base, verdict)
         with suppress(inputs.Stale):  # a command needs no request
-            await self._controller.apply(landing, inputs.CommentHandled(taken, decided))
+            await self._controller.apply(landing, inputs.CommentHandled(handled, decided))
             return effect
-        await self._controller.apply(landing, inputs.CommentHandled(replace(taken, effect="words")))
+        await self._controller.apply(
+            landing, inputs.CommentHandled(replace(handled, effect="words"))
+        )
         return "words"
 
-    async def _answer(self, landing: Landing, taken: HandledComment, verdict: Verdict) -> bool:
+    async def _answer(self, landing: Landing, handled: HandledComment, verdict: Verdict) -> bool:
         """Answer the open request with the verdict. Return False if it has just ended.
 
         The landing then gets the verdict from the request, as for any other answer
         (consent/answers.py).
         """
-        await self._controller.apply(landing, inputs.CommentHandled(taken))
+        await self._controller.apply(landing, inputs.CommentHandled(handled))
         try:
             run = await self._host.runs.get(landing.seat, landing.request)
             await decide(self._host.runs, run, replace(verdict, at=max(verdict.at, run.opened_at)))

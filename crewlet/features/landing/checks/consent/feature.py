@@ -20,7 +20,7 @@ from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.framework.feature import Host, Parts, Singleton
 from crewlet.turns.hooks import TurnHooks
 
-SWEEP_S: Final = 6 * 3600.0
+SWEEP_EVERY_S: Final = 6 * 3600.0
 FIRST_SWEEP_S: Final = 600.0
 
 
@@ -40,7 +40,11 @@ async def setup(host: Host) -> Parts:
     consents = ConsentService(host, recorder)
     hooks = TurnHooks(answers=(recorder.take_messages,), wrap=(recorder.wrap,))
     sweeper = Singleton(
-        "lineage", partial(_sweep, host), when=has_merges, every_s=SWEEP_S, first_s=FIRST_SWEEP_S
+        "lineage",
+        partial(_sweep, host),
+        when=has_merges,
+        every_s=SWEEP_EVERY_S,
+        first_s=FIRST_SWEEP_S,
     )
     return Parts(
         verbs=VERBS.bound(host),

@@ -73,22 +73,22 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     if PLAN in fields or (goal.plan and goal.plan.waits):
         return  # `crewlet approve` would answer the plan
     is_edit = not fields.keys().isdisjoint(TASK_FIELDS)
-    read = _WORDS if is_edit else _reading(host, goal, fields["comment"].new)
+    parsed = _WORDS if is_edit else _parse_comment(host, goal, fields["comment"].new)
     approvers = list(dict.fromkeys(one for seat in seats for one in company.approvers_of(seat)))
     approvers = list(host.disabled.without(approvers))
     # The person wrote it themselves, and their login is not also an agent's handle.
     is_own = "said" in change.metadata and NAMESAKE_OF not in change.metadata
     # A "go-ahead" is the comment `crewlet approve`. The node's reply stores a `tag` in place of a
     # turn's id, by which later reads recognise that reply.
-    if read.meaning == "go-ahead" and (read.run_id or await _has_request(host, goal, at)):
+    if parsed.meaning == "go-ahead" and (parsed.run_id or await _has_request(host, goal, at)):
         return  # it is meant for a request, and not for the parts
-    if read.meaning == "go-ahead" and is_own and delivery.sender in approvers:
+    if parsed.meaning == "go-ahead" and is_own and delivery.sender in approvers:
         tag = f"{GOAL_YES}{position}"
         text = sentences.goal_approved(key, delivery.sender)
     elif (
-        (read.automerge and is_own and delivery.sender in approvers)
-        or read.meaning == "courtesy"
-        or (read.meaning != "go-ahead" and _is_told(goal))
+        (parsed.automerge and is_own and delivery.sender in approvers)
+        or parsed.meaning == "courtesy"
+        or (parsed.meaning != "go-ahead" and _has_explained(goal))
     ):
         return  # the comment holds no part, or the node has already explained how to free them
     else:
@@ -98,7 +98,7 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     await writer.comment(derived_op_id(at, delivery.position, step="goal"), key=key, text=text)
 
 
-def _reading(host: Host, goal: Detail, number: str | None) -> ParsedComment:
+def _parse_comment(host: Host, goal: Detail, number: str | None) -> ParsedComment:
     """Return what the goal's comment `number` means. Thanks that answer a question are words."""
     comment = next((one for one in goal.comments if str(one.number) == number), None)
     if comment is None:
@@ -116,7 +116,7 @@ async def _has_request(host: Host, goal: Detail, at: datetime) -> bool:
     )
 
 
-def _is_told(goal: Detail) -> bool:
+def _has_explained(goal: Detail) -> bool:
     """Whether the node has explained how to free the parts, since the last yes on the goal."""
     tags = (one.turn for one in reversed(goal.comments) if one.by == NODE)
     return next((one for one in tags if one.startswith((GOAL_STEP, GOAL_YES))), "") == GOAL_STEP

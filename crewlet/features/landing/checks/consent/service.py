@@ -57,27 +57,27 @@ class ConsentService(Consents):
         if running is not None:
             conversation = await self.recorder.conversation_for(running.turn)
             await self.recorder.record(
-                running.turn.seat.handle, conversation, self._words(operation, by, event_id)
+                running.turn.seat.handle, conversation, self._objection(operation, by, event_id)
             )
 
     async def touch_run(self, run: Run, operation: str, by: str) -> None:
         if self._host.company().has_merges:
             await self.recorder.record(
-                run.handle, await self._conversation_of(run), self._words(operation, by)
+                run.handle, await self._conversation_of(run), self._objection(operation, by)
             )
 
     async def touch_item(self, key: str, operation: str, by: str) -> bool:
         if item := await read_item(self._host.state_logs, key):
-            await self.recorder.record_on_item(item.id, self._words(operation, by))
+            await self.recorder.record_on_item(item.id, self._objection(operation, by))
         return item is not None
 
     async def touch_named(self, text: str, by: str, event_id: str, own: str = "") -> None:
         company = self._host.company()
         keys = mentions.keys_of(text, company) if company.has_merges else {}
         others = {key: is_no for key, is_no in keys.items() if is_no or f"{TRACKER}:{key}" != own}
-        await mentions.record_on_named(self._host, others, self._words("", by, event_id))
+        await mentions.record_on_named(self._host, others, self._objection("", by, event_id))
 
-    def _words(self, operation: str, by: str, event_id: str = "") -> Act:
+    def _objection(self, operation: str, by: str, event_id: str = "") -> Act:
         """Return the act for a possible objection that a person has just made."""
         name = person_named(self._host.company(), by)
         now = self._host.clock.now()
@@ -91,7 +91,7 @@ class ConsentService(Consents):
                 )
         elif self._host.company().has_merges and _needs_record(run, verdict):
             event_id = verdict_event_id(run) if verdict.text else ""
-            act = replace(self._words("run.answer", verdict.by, event_id), at=verdict.at)
+            act = replace(self._objection("run.answer", verdict.by, event_id), at=verdict.at)
             await self.recorder.record(run.handle, await self._conversation_of(run), act)
 
     async def refuse(

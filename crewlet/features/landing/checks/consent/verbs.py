@@ -1,4 +1,4 @@
-"""The operations behind `crewlet automerge KEY` and `crewlet refuse KEY`, and one that shows both.
+"""The verbs behind `crewlet automerge KEY` and `crewlet refuse KEY`, and two that read them.
 
 `automerge` is a yes in advance: the item's work merges when it passes its check. A refusal holds
 the work until a later yes. Both can be given before there is any work, and cover the item's parts.
@@ -71,14 +71,14 @@ class AutomergeIn(Struct, frozen=True):
     others: tuple[str, ...] = ()
 
 
-def _the_key(args: OfItem | Automerge) -> str:
+def _item_key(args: OfItem | Automerge) -> str:
     return args.key
 
 
 @VERBS.add(
     "workspace.automerge",
     Automerge,
-    target=_the_key,
+    target=_item_key,
     people_only=True,
     route=ACT,
     about="Let an item's work merge when it passes, despite what you have written so far",
@@ -86,16 +86,16 @@ def _the_key(args: OfItem | Automerge) -> str:
     counts_as="recorded",
 )
 async def automerge(host: Host, args: Automerge, caller: Caller) -> Rows:
-    consents = _consents(host)
+    consents = _consent_service(host)
     try:
         item = await _read_unless_closed(consents, args.key)
         if args.off:
-            await consents.recorder.record_on_item(item.id, _act(host, "off", caller))
+            await consents.recorder.record_on_item(item.id, _act_of_caller(host, "off", caller))
             note = f"automerge is off: only a later yes merges {item.key} or its parts"
         else:
             # `giver` returns the caller with their rights, or raises Refused if they lack those.
             await consents.automerge_item(item.key, await consents.giver(caller, key=item.key))
-            note = await _note_on_merging(host, item)
+            note = await _describe_outcome(host, item)
     except LogRefusal as error:
         raise refused(error) from None
     yield Done(target=item.key, node=host.node_id, changed=True, note=note)
@@ -104,7 +104,7 @@ async def automerge(host: Host, args: Automerge, caller: Caller) -> Rows:
 @VERBS.add(
     "workspace.refuse",
     OfItem,
-    target=_the_key,
+    target=_item_key,
     people_only=True,
     route=ACT,
     about="Say no to an item's work and that of its parts, also before there is any",
@@ -112,12 +112,12 @@ async def automerge(host: Host, args: Automerge, caller: Caller) -> Rows:
     counts_as="recorded",
 )
 async def refuse(host: Host, args: OfItem, caller: Caller) -> Rows:
-    consents = _consents(host)
+    consents = _consent_service(host)
     try:
         item = await _read_unless_closed(consents, args.key)
     except LogRefusal as error:
         raise refused(error) from None
-    await consents.recorder.record_on_item(item.id, _act(host, "no", caller))
+    await consents.recorder.record_on_item(item.id, _act_of_caller(host, "no", caller))
     note = "refused: only a later yes merges its work, or that of its parts"
     yield Done(target=item.key, node=host.node_id, changed=True, note=note)
 
@@ -134,14 +134,14 @@ async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:
     from crewlet.features.landing.checks.consent.outlook import consent_on
 
     try:
-        item = await _consents(host).existing_item(args.key)
-        found = await consent_on(host, item)
+        item = await _consent_service(host).existing_item(args.key)
+        current = await consent_on(host, item)
     except LogRefusal as error:
         raise refused(error) from None
-    refused_by = tuple(dict.fromkeys(one.by for one in found.words if one.effect == "no"))
+    refused_by = tuple(dict.fromkeys(one.by for one in current.words if one.effect == "no"))
     yield ItemConsent(
         key=item.key,
-        automerge=found.automerge,
+        automerge=current.automerge,
         refused_by=refused_by,
         may_merge=host.company().has_merges and item.state not in CLOSED,
     )
@@ -162,26 +162,26 @@ async def automerge_in(host: Host, args: OfConversation, caller: Caller) -> Rows
     kind, _, key = args.conversation.partition(":")
     try:
         if kind == TRACKER:
-            found = await consent_on(host, await _consents(host).existing_item(key))
+            current = await consent_on(host, await _consent_service(host).existing_item(key))
         else:
             blank = replace(
                 new_landing("", agent_of(host.company(), args.handle).handle, ""),
                 chat=args.conversation,
             )
-            found = await read_consent(host, blank, exact=False)
+            current = await read_consent(host, blank, exact=False)
     except LogRefusal as error:
         raise refused(error) from None
     by = author_of(host.company(), caller)
     own = person_named(host.company(), by.seat or by.name)
-    others = (one.by for one in found.words if one.by != own and one.effect != "brake")
-    yield AutomergeIn(found.automerge, tuple(dict.fromkeys(others)))
+    others = (one.by for one in current.words if one.by != own and one.effect != "brake")
+    yield AutomergeIn(current.automerge, tuple(dict.fromkeys(others)))
 
 
-def _consents(host: Host) -> ConsentService:
+def _consent_service(host: Host) -> ConsentService:
     """Return the node's service that stores people's refusals and `automerge`."""
-    found = host.find(ConsentService)
-    assert found is not None
-    return found
+    service = host.find(ConsentService)
+    assert service is not None
+    return service
 
 
 async def _read_unless_closed(consents: ConsentService, key: str) -> Detail:
@@ -192,21 +192,21 @@ async def _read_unless_closed(consents: ConsentService, key: str) -> Detail:
     return item
 
 
-def _act(host: Host, effect: Literal["no", "off"], caller: Caller) -> Act:
+def _act_of_caller(host: Host, effect: Literal["no", "off"], caller: Caller) -> Act:
     """Return the record of the caller's refusal (`no`), or of their ending of `automerge` (`off`).
 
     Neither needs an approver's rights: any operator may hold work back, as they can with a comment.
     """
-    by = author_of(host.company(), caller)
-    name = person_named(host.company(), by.seat or by.name)
+    author = author_of(host.company(), caller)
+    name = person_named(host.company(), author.seat or author.name)
     operation = "workspace.refuse" if effect == "no" else "workspace.automerge"
     return Act(effect=effect, by=name, at=host.clock.now(), operation=operation)
 
 
-async def _note_on_merging(host: Host, item: Detail) -> str:
+async def _describe_outcome(host: Host, item: Detail) -> str:
     """Return a line that says whether the item's work will now merge by itself, or why not."""
     states = merge_states_among(host.provided())
-    found = (await states.of([item.key])).get(item.key) if states else None
-    if found is not None and found.state != "merges":
-        return f"automerge is set, but the node still asks you. {found.detail}"
+    merge_state = (await states.of([item.key])).get(item.key) if states else None
+    if merge_state is not None and merge_state.state != "merges":
+        return f"automerge is set, but the node still asks you. {merge_state.detail}"
     return "automerge is set: its work, and that of its parts without a hold, merges when it passes"

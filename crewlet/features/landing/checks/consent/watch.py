@@ -20,7 +20,7 @@ from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.landing.checks.recording.recorder import Recorder
 
-ANSWER_S: Final = 10.0
+REFUSAL_GRACE_S: Final = 10.0
 """How long after a person's refusal the watch leaves an open request to merge unchanged.
 
 `crewlet refuse KEY` stores the refusal first, and then answers the request. An update between the
@@ -37,7 +37,7 @@ class _Fingerprint(Struct, frozen=True):
     is_in_turn: bool
 
 
-class _Seen(Struct, frozen=True):
+class _LastRead(Struct, frozen=True):
     """The items of a lineage, and its fingerprint, at the last read."""
 
     item_ids: tuple[str, ...]
@@ -50,7 +50,7 @@ class LineageWatch:
     def __init__(self, controller: LandingController) -> None:
         self._controller = controller
         self._host = controller.host
-        self._seen: dict[str, _Seen] = {}  # by the landing's id
+        self._last_reads: dict[str, _LastRead] = {}  # by the landing's id
 
     async def look(self, landing: Landing, merge: str, *, is_full: bool) -> None:
         """Read the branch's lineage if it may have changed, and update the branch's request.
@@ -61,11 +61,11 @@ class LineageWatch:
 
         Raises the errors of `LandingController` and `read_consent`.
         """
-        seen = self._seen.get(landing.id)
+        last_read = self._last_reads.get(landing.id)
         if (
-            seen
+            last_read
             and not is_full
-            and seen.fingerprint == await self._fingerprint(landing, seen.item_ids)
+            and last_read.fingerprint == await self._fingerprint(landing, last_read.item_ids)
         ):
             return
         ancestors = Ancestors(ReadCache(self._host, exact=False))
@@ -83,18 +83,20 @@ class LineageWatch:
             await apply(
                 RequestRefreshed(consent, "" if is_in_turn(self._controller, landing) else merge)
             )
-        self._seen = {id: one for id, one in self._seen.items() if id in self._controller.landings}
-        self._seen[landing.id] = _Seen(item_ids, fingerprint)
+        self._last_reads = {
+            id: one for id, one in self._last_reads.items() if id in self._controller.landings
+        }
+        self._last_reads[landing.id] = _LastRead(item_ids, fingerprint)
 
     def _has_new_no(self, landing: Landing, consent: Consent) -> bool:
-        """Whether a refusal is less than ANSWER_S old, and no request has quoted it yet."""
+        """Whether a refusal is less than REFUSAL_GRACE_S old, and no request has quoted it yet."""
         now = self._host.clock.now()
         unshown = (
             one
             for one in consent.words
             if one.operation == "workspace.refuse" and one.id not in landing.shown
         )
-        return any(abs(now - one.at).total_seconds() < ANSWER_S for one in unshown)
+        return any(abs(now - one.at).total_seconds() < REFUSAL_GRACE_S for one in unshown)
 
     async def _fingerprint(self, landing: Landing, item_ids: tuple[str, ...]) -> _Fingerprint:
         recorder = self._host.find(Recorder)

@@ -12,7 +12,7 @@ from crewlet.agents.processes.environment import absolute_path
 from crewlet.agents.processes.run import run_process
 from crewlet.agents.workspaces.tree import remove_tree
 
-COPY_S: Final = 600.0
+COPY_TIMEOUT_S: Final = 600.0
 
 
 async def copy_cache(cache: Path, to: Path) -> None:
@@ -24,7 +24,7 @@ async def copy_cache(cache: Path, to: Path) -> None:
     # Apple's `cp` shares them only with `-c`, which another `cp` or another disk may refuse.
     for options in ("-cRPp", "-RPp") if syscalls.MACOS else ("-RPp",):
         argv = ["cp", options, str(cache), str(to)]
-        ended = await run_process(argv, variables, to.parent, timeout_s=COPY_S, head=1)
+        ended = await run_process(argv, variables, to.parent, timeout_s=COPY_TIMEOUT_S, head=1)
         if ended.code == 0:
             return
         await asyncio.to_thread(remove_tree, to)

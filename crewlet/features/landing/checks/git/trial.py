@@ -32,7 +32,7 @@ from crewlet.features.landing.checks.machine.verdict import one_line
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.contract.workspace import Workspace
 
-QUESTION_S: Final = 30.0
+MAKE_QUESTION_TIMEOUT_S: Final = 30.0
 """The time limit of `make --question`, which tells whether make has skipped a target."""
 
 # Without `pipefail`, `make test | tail` would always pass. An image's `sh` may lack that option.
@@ -218,7 +218,10 @@ class CheckRunner:
                     return Ran(failure, _output(ended), in_setup=script != check)
             skipped = why_skipped(check, _output(ended), checkout.path)
             for goal, question in questions.items():
-                if not skipped and (await shell.run(question, timeout_s=QUESTION_S)).code == 0:
+                if (
+                    not skipped
+                    and (await shell.run(question, timeout_s=MAKE_QUESTION_TIMEOUT_S)).code == 0
+                ):
                     skipped = up_to_date(goal)
         return Ran("", _output(ended), skipped=one_line(skipped, 200))
 

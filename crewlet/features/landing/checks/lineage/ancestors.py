@@ -135,7 +135,7 @@ class Ancestors:
         return tuple([await self._follow(root, "own", set()) for root in roots])
 
     async def _link(
-        self, name: str, origin: Origin, seen: set[str], position: int = 0, *, is_filing: bool
+        self, name: str, origin: Origin, visited: set[str], position: int = 0, *, is_filing: bool
     ) -> None:
         """Walk on from the ancestor `name` to that of a turn which has had a hand in it.
 
@@ -143,41 +143,44 @@ class Ancestors:
         covers its parts, and not what its turns file beside it.
         """
         is_item = origin.conversation.startswith(f"{TRACKER}:")
-        to = await self._follow(origin, "origin", seen, position)
+        to = await self._follow(origin, "origin", visited, position)
         self.links[name].add(Edge(to, carries_yes=is_filing and not is_item))
 
     async def _follow(
-        self, origin: Origin, relation: Relation, seen: set[str], filed: int = 0
+        self, origin: Origin, relation: Relation, visited: set[str], write_position: int = 0
     ) -> str:
-        """Add the ancestor at `origin` and all above it, and put their names into `seen`.
+        """Add the ancestor at `origin` and all above it, and put their names into `visited`.
 
-        If the walk comes from an item that a turn here has filed or changed, `filed` is the
-        position of that write. Otherwise it is 0. Return the ancestor's name, or '' after a gap.
+        If the walk comes from an item that a turn here has filed or changed, `write_position` is
+        the position of that write. Otherwise it is 0. Return the ancestor's name, or '' after a
+        gap.
         """
-        if len(seen) >= MAX_ANCESTORS:
+        if len(visited) >= MAX_ANCESTORS:
             self.gaps.append(f"more than {MAX_ANCESTORS} items and conversations that lead to it")
             return ""
         kind, _, key = origin.conversation.partition(":")
         if kind == TRACKER:
-            return await self._follow_item(key, relation, seen, filed)
+            return await self._follow_item(key, relation, visited, write_position)
         ancestor = self._add_conversation(origin, relation)
-        if ancestor.name not in seen:
-            seen.add(ancestor.name)
+        if ancestor.name not in visited:
+            visited.add(ancestor.name)
             if event_of_log(origin.conversation) is not None:
-                await self._follow_question(origin, ancestor.name, seen)
+                await self._follow_question(origin, ancestor.name, visited)
         return ancestor.name
 
-    async def _follow_question(self, origin: Origin, name: str, seen: set[str]) -> None:
+    async def _follow_question(self, origin: Origin, name: str, visited: set[str]) -> None:
         """If the task `name` is a colleague's question, walk on to where that was asked."""
-        asker = await self._stored(origin.conversation)
+        asker = await self._stored_origin(origin.conversation)
         if asker is None and origin.was_asked:
             asker = await derived_origins.asker_of(self._host, origin.conversation)
         if asker is not None:
-            await self._link(name, asker, seen, is_filing=True)
+            await self._link(name, asker, visited, is_filing=True)
         elif origin.was_asked:
             self.gaps.append(f"the conversation in which {origin.seat} was asked for it")
 
-    async def _follow_item(self, key: str, relation: Relation, seen: set[str], filed: int) -> str:
+    async def _follow_item(
+        self, key: str, relation: Relation, visited: set[str], write_position: int
+    ) -> str:
         """Add the item and the goals above it, and walk on to where each was filed."""
         try:
             ancestry = await self._reads.ancestry(key)
@@ -190,30 +193,30 @@ class Ancestors:
             ancestor = AncestorItem(
                 item,
                 "goal" if is_goal and relation == "own" else relation,
-                self.end_of_task(item, first.filing.position if is_goal else filed),
+                self.end_of_task(item, first.filing.position if is_goal else write_position),
             )
             self._add_item(ancestor)
-            if ancestor.name not in seen:
-                seen.add(ancestor.name)
+            if ancestor.name not in visited:
+                visited.add(ancestor.name)
                 self.links[ancestor.name] |= {
                     Edge(name_of_item(one.goal), True, one.since, one.until) for one in item.goals
                 }
-                await self._follow_filing(item, seen)
+                await self._follow_filing(item, visited)
                 for write in item.writes:  # a turn on the item itself stores no origin for these
-                    if origin := await self._stored(write.turn):
+                    if origin := await self._stored_origin(write.turn):
                         await self._link(
-                            ancestor.name, origin, seen, write.position, is_filing=False
+                            ancestor.name, origin, visited, write.position, is_filing=False
                         )
         return name_of_item(first.id)
 
-    async def _follow_filing(self, item: TracedItem, seen: set[str]) -> None:
+    async def _follow_filing(self, item: TracedItem, visited: set[str]) -> None:
         if item.purged_goal:
             self.gaps.append(f"the goal {item.purged_goal}, which was purged")
         if not item.filing.turn:
             return
-        if origin := await self._stored(item.filing.turn) or derived_origins.filer_of(item):
+        if origin := await self._stored_origin(item.filing.turn) or derived_origins.filer_of(item):
             await self._link(
-                name_of_item(item.id), origin, seen, item.filing.position, is_filing=True
+                name_of_item(item.id), origin, visited, item.filing.position, is_filing=True
             )
         else:
             self.gaps.append(f"the conversation in which {item.filing.by} has filed {item.key}")
@@ -233,7 +236,7 @@ class Ancestors:
         handed_over = next((one.position for one in given), 0)
         return min(handed_over, descendant or handed_over)
 
-    async def _stored(self, name: str) -> Origin | None:
+    async def _stored_origin(self, name: str) -> Origin | None:
         try:
             return await self._reads.row(ORIGINS, key_of(name))
         except UnreadableRow:

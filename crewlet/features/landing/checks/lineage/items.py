@@ -82,7 +82,7 @@ def is_of_plan(act: Act, ancestor: AncestorItem) -> bool:
     return step is not None and step.field == plans.PLAN and step.new in plans.NOES
 
 
-def elsewhere(
+def comment_on_other_item(
     comment: Act, ancestor: AncestorItem, approvers: Collection[str], *, is_asked: bool
 ) -> Act:
     """Return a comment on another item than the work's own, with its effect on the work."""
@@ -154,11 +154,11 @@ def closing_of(part: Part, company: Company) -> Iterator[Act]:
         return
     if part.closing.new == "dropped":
         yield act_of(part.closing, "(dropped it)", company)
-    for comment in filter(_says_something, part.comments):
+    for comment in filter(_may_object, part.comments):
         yield act_of(comment.act, comment.text, company)
 
 
-def _says_something(comment: Change) -> bool:
+def _may_object(comment: Change) -> bool:
     return read_comment(comment.text).meaning not in ("courtesy", "go-ahead")
 
 
@@ -194,7 +194,7 @@ def _is_set_by_person(blocker: Blocking, company: Company) -> bool:
     return (blocker.is_persons or is_assigned) and not blocker.is_part
 
 
-def _agent_of(blocker: Blocking, company: Company) -> str:
+def _assigned_agent(blocker: Blocking, company: Company) -> str:
     """Return the agent to which a person gave the blocker, or '' if they gave it to none."""
     now, *given = blocker.assignees
     is_agents = given and is_agent(company, given[0]) and not is_person(company, now)
@@ -216,7 +216,7 @@ def open_blockers(
                 if ancestor.relation == "goal"
                 else ancestor.item.key
             )
-            blocker = Blocker(one.key, of, is_own, needs_person=not _agent_of(one, company))
+            blocker = Blocker(one.key, of, is_own, needs_person=not _assigned_agent(one, company))
             yield blocker, act_of(one.raised, f"(added the blocker {one.key})", company, "stop")
 
 
@@ -229,7 +229,7 @@ def lifted_blockers(
     """
     for ancestor, blocker in _blockings(ancestors):
         is_set_by_person = _is_set_by_person(blocker, company)
-        if (act := _lifting(blocker)) is None or act.at <= yes_at:
+        if (act := _act_that_lifted(blocker)) is None or act.at <= yes_at:
             continue
         what = f"{ancestor.item.key} waited for {blocker.key}"
         if act.field == "state" and act.new == "dropped":
@@ -240,7 +240,7 @@ def lifted_blockers(
             continue
         elif act.field == "blocked_by":
             yield f"{what}, which {act.by} has removed"
-        elif act.by not in (NODE, _agent_of(blocker, company)):
+        elif act.by not in (NODE, _assigned_agent(blocker, company)):
             yield f"{what}, which {act.by} has closed"
         elif owners := [one for one in blocker.assignees[1:] if is_person(company, one)]:
             yield f"{what}, which an agent has taken from {owners[0]}"
@@ -248,7 +248,7 @@ def lifted_blockers(
             yield f"{what}, which was closed without the work of its part {left[0]}"
 
 
-def _lifting(blocker: Blocking) -> eligibility.Act | None:
+def _act_that_lifted(blocker: Blocking) -> eligibility.Act | None:
     """Return the act with which a turn has closed or unlinked the blocker, if one has."""
     closing, unlinking = blocker.closing, blocker.unlinking
     if unlinking is not None and not unlinking.turn:

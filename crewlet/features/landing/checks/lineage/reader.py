@@ -91,7 +91,8 @@ async def consent_from(reads: ReadCache, landing: Landing, *, most: int = MAX_WO
         consent,
         words=tuple(one for one in words if one.id in ids),
         instructions=tuple(instructions),
-        doubt=consent.doubt or _unreadable(f"what {one.by} wrote {one.where}" for one in lost),
+        doubt=consent.doubt
+        or _doubt_about_gaps(f"what {one.by} wrote {one.where}" for one in lost),
     )
 
 
@@ -134,7 +135,7 @@ async def _with_text(host: Host, landing: Landing, act: Act) -> Act:
     return replace(act, is_cut=True)
 
 
-def _unreadable(gaps: Iterable[str]) -> str:
+def _doubt_about_gaps(gaps: Iterable[str]) -> str:
     """Return a sentence about the first part that cannot be read, or '' if there is none."""
     return next((f"The node cannot read {one}, so a person decides." for one in gaps), "")
 
@@ -160,10 +161,10 @@ class LineageReader:
             one for one in landing.acts if one.effect == "yes" and not (one.is_own or one.review)
         ]
         for conversation in ancestors.conversations.values():
-            acts += await self._in_conversation(conversation)
+            acts += await self._acts_in_conversation(conversation)
         on_items = [*ancestors.items.values()]
         for item in on_items:
-            acts += await self._on_item(item)
+            acts += await self._acts_on_item(item)
         blockers = [*items.open_blockers(on_items, self._company)]
         acts += (raising for _, raising in blockers)
         yes_at = landing.last_yes.at if landing.last_yes else NEVER
@@ -174,7 +175,8 @@ class LineageReader:
             links=ancestors.links,
             blockers=tuple(blocker for blocker, _ in blockers),
             doubt=next(
-                (f"{one}, so a person decides." for one in doubts), _unreadable(ancestors.gaps)
+                (f"{one}, so a person decides." for one in doubts),
+                _doubt_about_gaps(ancestors.gaps),
             ),
             is_cut=self._is_cut,
             awaits_yes=self._awaits_yes,
@@ -183,7 +185,7 @@ class LineageReader:
 
     # -- items --------------------------------------------------------------------------
 
-    async def _on_item(self, ancestor: AncestorItem) -> list[Act]:
+    async def _acts_on_item(self, ancestor: AncestorItem) -> list[Act]:
         """Return the acts on the item, those elsewhere that name it, and those on its parts."""
         item, where = ancestor.item, ancestor.where
         if item.is_cut:
@@ -191,10 +193,14 @@ class LineageReader:
         is_own = any(one.id == item.id for one in self._landing.items)
         posts, _ = await posts_on(self._reads, self._landing, ancestor, is_own=is_own)
         acts = [
-            replace(one, is_own=is_own and one.effect != "brake", text=one.text or _on_forge(one))
+            replace(
+                one,
+                is_own=is_own and one.effect != "brake",
+                text=one.text or _text_for_uncopied(one),
+            )
             for one in posts
         ]
-        acts += await self._naming(item.id, item.key)
+        acts += await self._mentions_of(item.id, item.key)
         acts = [replace(one, is_task=bool(one.field) and ancestor.is_task(one)) for one in acts]
         acts += items.drops_on(ancestor, self._company)  # however early, it orders no work
         copies = {one.position: one for one in posts if one.position and one.thread}
@@ -214,7 +220,7 @@ class LineageReader:
                 act = replace(act, at=copy.at, thread=copy.thread)
             acts.append(act)
         known = {one.item.id for one in self._ancestors.items.values()}
-        acts += await self._on_parts(ancestor, known)
+        acts += await self._acts_on_parts(ancestor, known)
         if item.plan_edits:
             acts = [replace(one, is_of_plan=items.is_of_plan(one, ancestor)) for one in acts]
         acts += items.undos_around(ancestor, known, self._company)
@@ -228,7 +234,7 @@ class LineageReader:
             for one in acts
         ]
 
-    async def _naming(self, id: str, key: str, *, with_own: bool = False) -> list[Act]:
+    async def _mentions_of(self, id: str, key: str, *, with_own: bool = False) -> list[Act]:
         """Return the texts on other items that name this one. `with_own` adds its own refusals."""
         acts = []
         for mention in self._reads.mentions.get(id, ()):
@@ -242,7 +248,7 @@ class LineageReader:
                 acts.append(replace(act, where=f"{where} about {key}", is_apart=True))
         return acts
 
-    async def _on_parts(self, goal: AncestorItem, known: set[str]) -> list[Act]:
+    async def _acts_on_parts(self, goal: AncestorItem, known: set[str]) -> list[Act]:
         """Return what people did against the goal's parts before an agent filed the work.
 
         Otherwise a part that a person has dropped or refused would merge under a new key.
@@ -267,7 +273,7 @@ class LineageReader:
     async def _refusals(self, part: Part) -> list[Act]:
         """Return the noes to a part that no `automerge`, merge or person has ended."""
         recorded = (await self._act_log(ON_ITEMS, key_of(part.id), f"on {part.key}")).acts
-        acts = [*recorded, *await self._naming(part.id, part.key, with_own=True)]
+        acts = [*recorded, *await self._mentions_of(part.id, part.key, with_own=True)]
         ends = [one for one in recorded if one.effect == "automerge"]
         closing = part.closing
         is_done = closing and closing.new == "done" and (closing.by == NODE or not closing.turn)
@@ -280,7 +286,7 @@ class LineageReader:
 
     # -- conversations ------------------------------------------------------------------
 
-    async def _in_conversation(self, ancestor: AncestorConversation) -> list[Act]:
+    async def _acts_in_conversation(self, ancestor: AncestorConversation) -> list[Act]:
         """Return people's acts in a conversation, including those still in the mailbox.
 
         The mailbox is read before the stored acts. A message is recorded before it leaves the
@@ -293,7 +299,7 @@ class LineageReader:
             landing.source.conversation,
         )
         where = f"in {'a task' if is_task else ancestor.conversation} of {ancestor.seat}"
-        waiting = [] if is_task else await self._waiting_in(ancestor, is_own=is_own)
+        waiting = [] if is_task else await self._acts_in_mailbox(ancestor, is_own=is_own)
         key = conversation_key(ancestor.seat, ancestor.conversation)
         # When a turn files, changes or asks for work, its conversation gets an `ActLog`.
         must_exist = ancestor.is_origin and not is_task
@@ -302,7 +308,7 @@ class LineageReader:
             self._note_unreadable(f"all words {where}")
         acts: dict[str, Act] = {}
         for recorded in (*stored.as_acts(), *waiting):
-            if recorded.id in acts or await self._counts(recorded, ancestor):
+            if recorded.id in acts or await self._bears_on_work(recorded, ancestor):
                 acts[recorded.id] = replace(
                     _from_recorded(recorded, where, is_own=is_own), ancestor=ancestor.name
                 )
@@ -311,7 +317,7 @@ class LineageReader:
                 self._doubts.append(f"It was done for a task of {ancestor.seat} that was cancelled")
         return list(acts.values())
 
-    async def _counts(self, recorded: Act, ancestor: AncestorConversation) -> bool:
+    async def _bears_on_work(self, recorded: Act, ancestor: AncestorConversation) -> bool:
         """Whether an act in a conversation bears on the work.
 
         An objection must be later than the message that ordered the work, or have come while that
@@ -322,7 +328,7 @@ class LineageReader:
             return recorded.at >= ancestor.since and await self._has_right(recorded)
         return recorded.effect != "yes" and follows(recorded, ancestor.since)
 
-    async def _waiting_in(self, ancestor: AncestorConversation, *, is_own: bool) -> list[Act]:
+    async def _acts_in_mailbox(self, ancestor: AncestorConversation, *, is_own: bool) -> list[Act]:
         """Return each act in the conversation's messages that are still in the seat's mailbox."""
         mail = await self._reads.mail(ancestor.seat)
         if len(mail) > MAX_READ:
@@ -366,7 +372,7 @@ class LineageReader:
         self._ancestors.gaps.append(what)
 
 
-def _on_forge(act: Act) -> str:
+def _text_for_uncopied(act: Act) -> str:
     """Return a text to quote for a post of which the item has no copy."""
     return f"(wrote on #{act.thread})" if act.thread and not act.position else ""
 

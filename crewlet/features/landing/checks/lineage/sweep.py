@@ -28,13 +28,13 @@ from crewlet.sources.native import TRACKER
 from crewlet.turns.context import log_of_event
 from crewlet.turns.inquiries.rules import request_id
 
-KEPT: Final = timedelta(days=30)
+MIN_AGE: Final = timedelta(days=30)
 """The least age of an erased row. Until then an item may be reopened, or a message may wait."""
 
 
 async def sweep(host: Host) -> None:
     """Erase the old rows that no open work needs. Raises CrewletError, and may be repeated."""
-    cutoff = host.clock.now() - KEPT
+    cutoff = host.clock.now() - MIN_AGE
     tables: tuple[StoreTable[Any], ...] = (ORIGINS, IN_CONVERSATIONS, ON_ITEMS)
     old: list[tuple[StoreTable[Any], Row[Any]]] = [
         (table, row)

@@ -59,7 +59,7 @@ async def posts_on(
         act, is_asked = replace(act, reading=read[act.position]), act.position in answers
         if is_own:
             return with_effect_on_merge(landing, thread, act, is_asked=is_asked)
-        return items.elsewhere(act, ancestor, thread.approvers, is_asked=is_asked)
+        return items.comment_on_other_item(act, ancestor, thread.approvers, is_asked=is_asked)
 
     return [*map(with_effect, acts)], thread
 

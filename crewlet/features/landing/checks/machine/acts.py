@@ -52,7 +52,7 @@ type CommentEffect = Literal["yes", "no", "courtesy", "words", "answer"]
 
 
 class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One act of a person, or an agent's brake. `at` is by the node's clock."""
+    """One act of a person, or an agent's `hold` on an item. `at` is by the node's clock."""
 
     effect: Effect
     by: str

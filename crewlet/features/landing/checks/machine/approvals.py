@@ -68,7 +68,7 @@ def with_reviews(landing: Landing, seen: PullSnapshot, commits: tuple[str, ...])
             landing = after_acts(landing, seen.consent)
             if no_review_counts:
                 landing = replace(landing, yes=None)
-    return _moved_on(landing)
+    return _submit_if_approved(landing)
 
 
 def _without_words(reviews: Iterable[Review], seen: PullSnapshot) -> list[Review]:
@@ -77,7 +77,7 @@ def _without_words(reviews: Iterable[Review], seen: PullSnapshot) -> list[Review
     return [one for one in reviews if one.id not in worded]
 
 
-def _moved_on(landing: Landing) -> Landing:
+def _submit_if_approved(landing: Landing) -> Landing:
     """If the landing has a yes, hand the work to its pull request.
 
     The yes makes up for a missing claim, the verdict of the seat's `reviewer`, or an earlier no.

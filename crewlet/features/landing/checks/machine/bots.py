@@ -38,7 +38,7 @@ def unsent(landing: Landing, seen: PullSnapshot) -> list[BotReview]:
     ]
 
 
-def sent_back(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def send_reviews_to_agent(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Return the landing with an effect that sends the bots' new reviews to the agent.
 
     Return None if there are none, no round is left, or a person has pushed the head.

@@ -131,7 +131,7 @@ class Consent(Struct, frozen=True, kw_only=True):
         Ada writes "stop" to the lead, and Bob then approves in a comment on the item. He has seen
         the item's earlier comments, but her message only if a request had quoted it.
         """
-        given = self._as_written(yes)
+        written_yes = self._as_written(yes)
         shown = set(yes.shown or ())
         standing = {one.id for one in self.words}
 
@@ -139,11 +139,11 @@ class Consent(Struct, frozen=True, kw_only=True):
             is_givers = one.by == yes.by.removeprefix("operator ")
             is_seen = is_givers and bool(one.thread)
             if yes.is_own:
-                is_seen = is_givers or (one.is_own and is_in_view(one, given))
+                is_seen = is_givers or (one.is_own and is_in_view(one, written_yes))
             return yes.shown is not None and one.id in standing and not is_seen
 
         unshown = (one for one in acts if one.effect not in HARMLESS and one.id not in shown)
-        return [one for one in unshown if is_later(one, given) or is_unseen(one)]
+        return [one for one in unshown if is_later(one, written_yes) or is_unseen(one)]
 
     def _as_written(self, yes: Act) -> Act:
         """Return the comment that is this yes, if any. Only it has the time on a forge."""
@@ -162,34 +162,36 @@ def consent_of(lineage: Lineage) -> Consent:
     automerges = [one for one in lineage.acts if one.effect in ("automerge", "lapsed")]
     acts = in_order([one for one in lineage.acts if not _is_task(one, automerges, lineage)])
     objections = [one for one in acts if one.is_objection]
-    offs = [one for one in objections if one.effect == "off"]
-    given = [one for one in acts if one.effect == "automerge" and not _any_later(offs, one)]
+    turned_off = [one for one in objections if one.effect == "off"]
+    valid_automerges = [
+        one for one in acts if one.effect == "automerge" and not _any_later(turned_off, one)
+    ]
     yeses = [one for one in acts if one.effect == "goal_yes"]
     plan_yeses = [one for one in acts if one.effect == "plan_yes"]
-    pieces = _pieces(lineage)
+    roots = _roots_to_cover(lineage)
 
-    standing, ended = [], []
+    still_counting, ended = [], []
     for one in (one for one in objections if not _is_accepted(one, plan_yeses)):
-        if given and _is_ended(one, given, pieces, lineage):
+        if valid_automerges and _is_ended(one, valid_automerges, roots, lineage):
             ended.append(one)
         elif not any(_is_answered(one, yes) for yes in yeses):
-            standing.append(one)
+            still_counting.append(one)
 
-    latest = [one for one in given if not _any_later(objections, one)]
-    covering = [[one for one in latest if lineage.covers(one, piece)] for piece in pieces]
+    unopposed = [one for one in valid_automerges if not _any_later(objections, one)]
+    covering = [[one for one in unopposed if lineage.covers(one, piece)] for piece in roots]
     in_force = in_order([one[-1] for one in covering]) if all(covering) else ()
-    unused = [*(one for one in acts if one.effect == "lapsed"), *latest]
-    to_tell = [one for one in ended if not one.is_own and one.effect in ("words", "no")]
+    unused = [*(one for one in acts if one.effect == "lapsed"), *unopposed]
+    instructions = [one for one in ended if not one.is_own and one.effect in ("words", "no")]
     return Consent(
         lineage=lineage,
         acts=acts,
-        words=tuple(standing),
+        words=tuple(still_counting),
         automerge=in_force[-1].by if in_force else "",
         given_at=in_force[-1].at if in_force else None,
         unused=unused[-1] if unused and not in_force else None,
-        instructions=tuple(to_tell[-MAX_WORDS:]),
+        instructions=tuple(instructions[-MAX_WORDS:]),
         has_unread=any(one.is_unread for one in ended),
-        doubt=lineage.doubt or _doubt(lineage, standing, to_tell),
+        doubt=lineage.doubt or _doubt(lineage, still_counting, instructions),
     )
 
 
@@ -224,26 +226,26 @@ def _is_accepted(act: Act, plan_yeses: Sequence[Act]) -> bool:
     return act.is_of_plan and any(not is_later(act, one) for one in own)
 
 
-def _pieces(lineage: Lineage) -> list[str]:
+def _roots_to_cover(lineage: Lineage) -> list[str]:
     """Return the roots that `automerge` must each cover.
 
     A conversation is none if another root was filed or asked for there. An item always is, so a
     part's `automerge` does not cover work on its goal.
     """
-    filed_in = {link.to for root in lineage.roots for link in _filings(root, lineage)}
+    filed_in = {link.to for root in lineage.roots for link in _filing_links(root, lineage)}
     return [root for root in lineage.roots if is_item(root) or root not in filed_in]
 
 
-def _filings(ancestor: str, lineage: Lineage) -> list[Edge]:
+def _filing_links(ancestor: str, lineage: Lineage) -> list[Edge]:
     links = (link for name in lineage.above(ancestor) for link in lineage.links.get(name, ()))
     return [link for link in links if link.carries_yes and link.to != ancestor]
 
 
-def _is_ended(act: Act, given: Sequence[Act], pieces: Sequence[str], lineage: Lineage) -> bool:
+def _is_ended(act: Act, automerges: Sequence[Act], roots: Sequence[str], lineage: Lineage) -> bool:
     """Whether `automerge` ends the objection, for each piece of work that it bears on."""
-    ending = [one for one in given if _may_end(one, act, lineage)]
-    borne = [piece for piece in pieces if act.ancestor in lineage.above(piece)] or pieces
-    return all(any(lineage.covers(one, piece) for one in ending) for piece in borne)
+    ending = [one for one in automerges if _may_end(one, act, lineage)]
+    affected = [piece for piece in roots if act.ancestor in lineage.above(piece)] or roots
+    return all(any(lineage.covers(one, piece) for one in ending) for piece in affected)
 
 
 def _may_end(automerge: Act, act: Act, lineage: Lineage) -> bool:

@@ -28,37 +28,37 @@ ASKING: Final = ("waiting", "declined")
 """The states in which a person was asked to merge, and has not said yes."""
 
 
-def acts_read(landing: Landing, given: ActsRead) -> Landing:
+def acts_read(landing: Landing, input: ActsRead) -> Landing:
     """Hold approved work again if its yes is not for all that people have done."""
-    new = after_acts(landing, given.consent)
+    new = after_acts(landing, input.consent)
     if not new.request and new.state not in ENDED:
-        new = with_words(new, given.consent.words)
+        new = with_words(new, input.consent.words)
     if new.yes == landing.yes or new.state not in ("approved", "submitted"):
         return new
     return held(new, Hold("check", "a new yes, because a person wrote after the last"))
 
 
-def request_refreshed(landing: Landing, given: RequestRefreshed) -> Landing:
+def request_refreshed(landing: Landing, input: RequestRefreshed) -> Landing:
     """Store the objections that still count, and withdraw a request that is no longer needed.
 
-    - `given.merge` is the seat's `workspace.merge`. The caller leaves it empty to withdraw nothing,
+    - `input.merge` is the seat's `workspace.merge`. The caller leaves it empty to withdraw nothing,
       as while a running turn can still change the work.
-    - `given.shown_at` is set if a person is saying yes right now, and is shown the objections.
+    - `input.shown_at` is set if a person is saying yes right now, and is shown the objections.
     """
-    consent = given.consent
+    consent = input.consent
     # `awaits_yes`: an approver's yes is unread in the seat's mailbox. A new objection would replace
     # the request, and that earlier yes would not count. So store nothing yet, unless another yes is
     # being given now. That one may also be for withdrawn work, which it brings back.
     is_left_alone = landing.state in ENDED or consent.lineage.awaits_yes
-    if landing.state == "merged" or (is_left_alone and given.shown_at is None):
+    if landing.state == "merged" or (is_left_alone and input.shown_at is None):
         return landing
     landing = with_consent(acts_read(landing, ActsRead(consent)), consent)
-    if given.shown_at is not None:
-        landing = quoted(landing, given.shown_at, given.read)
-    return _without_needless_request(landing, given) if given.merge else landing
+    if input.shown_at is not None:
+        landing = quoted(landing, input.shown_at, input.read)
+    return _without_needless_request(landing, input) if input.merge else landing
 
 
-def _without_needless_request(landing: Landing, given: RequestRefreshed) -> Landing:
+def _without_needless_request(landing: Landing, input: RequestRefreshed) -> Landing:
     """Withdraw the request to merge if the work no longer needs a person's yes.
 
     A request ends when the landing leaves `waiting`, so each of the first three cases withdraws it.
@@ -66,7 +66,7 @@ def _without_needless_request(landing: Landing, given: RequestRefreshed) -> Land
     """
     if landing.state not in ASKING or landing.check is None or head_of(landing).waiver:
         return landing
-    match ruling(landing, _facts(landing, given.merge, given.consent)):
+    match ruling(landing, _facts(landing, input.merge, input.consent)):
         case Merge() if landing.has_pull:
             return submitted(landing)
         case Merge():

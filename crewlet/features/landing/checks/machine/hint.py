@@ -111,8 +111,8 @@ def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hi
     for post in written:
         reviewers = [post.by] if _is_writers(post) else []
         way = steps_to_merge(landing, objections, audience, has_yes=has_yes, reviewers=reviewers)
-        who, how = _in_words(landing, way, post, audience)
-        text = " ".join(filter(None, (_held(way, objections, audience), who, how)))
+        who, how = _describe_steps(landing, way, post, audience)
+        text = " ".join(filter(None, (_objectors_sentence(way, objections, audience), who, how)))
         follows_words = post.handled == "words" and bool(post.field)
         names_request = bool(landing.request) and landing.request in how
         result.append(
@@ -248,7 +248,7 @@ def _needs_yes(landing: Landing, situation: Situation) -> bool:
 # -- the words -------------------------------------------------------------------------
 
 
-def _held(way: RequiredSteps, objections: Objections, audience: Audience) -> str:
+def _objectors_sentence(way: RequiredSteps, objections: Objections, audience: Audience) -> str:
     """Return a sentence on whose comments keep a review from being the yes, or ''."""
     if way.needs_approver and not objections.allow(way.reviewers):
         if objections.needs_approver:
@@ -262,7 +262,7 @@ def _held(way: RequiredSteps, objections: Objections, audience: Audience) -> str
     return f"{who_objects(objections, audience)}, so a colleague's review is no yes."
 
 
-def _in_words(
+def _describe_steps(
     landing: Landing, way: RequiredSteps, post: Act, audience: Audience
 ) -> tuple[str, str]:
     """Return two sentences: who may say yes, and what the post's writer can do to merge."""

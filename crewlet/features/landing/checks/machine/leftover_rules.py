@@ -52,7 +52,7 @@ def as_help(landing: Landing, *, has_guest: bool) -> Landing:
     return replace(needing_yes(landing, sentences.asked_for(key)), source=source, helps=key)
 
 
-def stranded(landing: Landing, given: inputs.Stranded) -> Landing:
+def stranded(landing: Landing, input: inputs.Stranded) -> Landing:
     """Offer passed work to a person, because no turn will take it up."""
     if (
         landing.state not in ("held", "passed")
@@ -62,15 +62,15 @@ def stranded(landing: Landing, given: inputs.Stranded) -> Landing:
         raise inputs.Stale(f"the work is {landing.state}")
     found = landing.check
     if is_help(landing):
-        landing = as_help(landing, has_guest=given.has_guest)
-    landing = replace(landing, source=replace(landing.source, given_up=given.channels))
-    why = sentences.STRANDED if given.channels else landing.needs_person or landing.asked
+        landing = as_help(landing, has_guest=input.has_guest)
+    landing = replace(landing, source=replace(landing.source, given_up=input.channels))
+    why = sentences.STRANDED if input.channels else landing.needs_person or landing.asked
     return offered(with_pass(landing), found.held_by(why))
 
 
-def left_over(landing: Landing, given: inputs.LeftOver) -> Landing:
-    return replace(landing, left_at=landing.left_at or given.at)
+def left_over(landing: Landing, input: inputs.LeftOver) -> Landing:
+    return replace(landing, left_at=landing.left_at or input.at)
 
 
-def cleared(landing: Landing, given: inputs.Cleared) -> Landing:
+def cleared(landing: Landing, input: inputs.Cleared) -> Landing:
     return replace(landing, unmerged="", left_at=None)

@@ -18,27 +18,29 @@ def standing(landing: Landing, consent: Consent) -> list[Act]:
     """Return the acts that keep any approving review from being the yes.
 
     One stops counting once its writer has approved after it, or an approver has said yes to it. Any
-    later review ends an agent's brake.
+    later review ends an agent's `hold` on the item (`brake`).
     """
     own = (one for one in consent.acts if one.is_own and one.is_objection and one.field in _TEXTS)
-    words = [*own, *(one for one in consent.words if not one.is_own and one.effect != "brake")]
+    candidates = [*own, *(one for one in consent.words if not one.is_own and one.effect != "brake")]
     approvals = [one for one in consent.acts if one.is_approval and one.is_own]
     return [
         one
-        for one in (consent.beyond(landing.go_ahead, words) if landing.go_ahead else words)
+        for one in (
+            consent.beyond(landing.go_ahead, candidates) if landing.go_ahead else candidates
+        )
         if all(is_later(one, approval) for approval in approvals if approval.by == one.by)
     ]
 
 
 def objections(landing: Landing, consent: Consent) -> Objections:
     """Return who objects, and whose approving review would therefore be needed."""
-    words = standing(landing, consent)
-    reviewers = {one.by for one in words}
+    counting = standing(landing, consent)
+    reviewers = {one.by for one in counting}
     # The item has no copy of a comment if its writer is unknown, and their review would be no yes.
-    is_unknown = any(one.thread and not one.position for one in words)
+    is_unknown = any(one.thread and not one.position for one in counting)
     stopped_by = {landing.stopped_by} - {""}
     reviews = {one.review for one in consent.acts if one.is_approval}
-    elsewhere = {one.by for one in words if one.review not in reviews}
+    elsewhere = {one.by for one in counting if one.review not in reviews}
     return Objections(
         by=tuple(sorted(reviewers | stopped_by)),
         reviewers=tuple(sorted(reviewers)),

@@ -45,40 +45,40 @@ MAX_TAKEN: Final = 100
 """How many handled comments a landing remembers."""
 
 
-def decided(landing: Landing, given: Decided) -> Landing:
+def decided(landing: Landing, input: Decided) -> Landing:
     """Apply a yes, a no, or the expiry of a request. The same answer counts only once."""
-    if given.run_id and given.run_id == landing.answered:
+    if input.run_id and input.run_id == landing.answered:
         return landing
-    verdict = given.verdict
-    landing = replace(landing, answered=given.run_id or landing.answered)
+    verdict = input.verdict
+    landing = replace(landing, answered=input.run_id or landing.answered)
     if verdict.answer == "expired":
-        _expect_offer(landing, given)
+        _expect_offer(landing, input)
         return _declined(with_pass(landing), verdict)
     landing = needing_consent(landing)  # once a person has decided, `auto` asks from then on
     if verdict.answer == "yes":
-        return _accepted(landing, given)
-    return _refused(replace(landing, claim=""), verdict)
+        return _apply_yes(landing, input)
+    return _apply_no(replace(landing, claim=""), verdict)
 
 
-def comment_handled(landing: Landing, given: CommentHandled) -> Landing:
+def comment_handled(landing: Landing, input: CommentHandled) -> Landing:
     """Note a comment as handled, and apply its yes or no unless a later yes stands."""
-    others = (one for one in landing.taken if one.position != given.taken.position)
-    landing = replace(landing, taken=(*others, given.taken)[-MAX_TAKEN:])
-    if given.decided is None:
+    others = (one for one in landing.taken if one.position != input.taken.position)
+    landing = replace(landing, taken=(*others, input.taken)[-MAX_TAKEN:])
+    if input.decided is None:
         return landing
-    verdict = given.decided.verdict
+    verdict = input.decided.verdict
     yes = landing.yes if landing.approved_by else None
     if verdict.answer == "no":  # a later approving review does not outrank a no; any other yes does
         yes = landing.go_ahead
-    return landing if yes and yes.at > verdict.at else decided(landing, given.decided)
+    return landing if yes and yes.at > verdict.at else decided(landing, input.decided)
 
 
-def _accepted(landing: Landing, given: Decided) -> Landing:
+def _apply_yes(landing: Landing, input: Decided) -> Landing:
     """Store a person's yes, and pass the work on to its merge or its pull request."""
-    _expect_offer(landing, given)
-    if landing.refused_at is not None and given.verdict.at < landing.refused_at:
+    _expect_offer(landing, input)
+    if landing.refused_at is not None and input.verdict.at < landing.refused_at:
         raise Stale("a person has said no since")
-    verdict = given.verdict
+    verdict = input.verdict
     shown = tuple(id for id, at in landing.shown.items() if at <= verdict.at)
     yes = Act(
         effect="yes",
@@ -95,7 +95,7 @@ def _accepted(landing: Landing, given: Decided) -> Landing:
         waives=head_of(landing).waiver,
     )
     # A comment without a request was shown no hold and no trouble with CI, so it overrides none.
-    if verdict.event_id and not given.run_id:
+    if verdict.event_id and not input.run_id:
         yes = replace(yes, despite="", waives=landing.yes.waives if landing.yes else "")
     if landing.yes is not None:
         yes = replace(yes, despite=yes.despite or landing.yes.despite)
@@ -105,7 +105,7 @@ def _accepted(landing: Landing, given: Decided) -> Landing:
     return submitted(with_check(landing, landing.check.held_by("")) if landing.check else landing)
 
 
-def _refused(landing: Landing, verdict: Verdict) -> Landing:
+def _apply_no(landing: Landing, verdict: Verdict) -> Landing:
     """Store a person's no. With a reason, the work goes back to the agent.
 
     A no counts in every open state, even if the agent has just pushed another commit.
@@ -117,7 +117,7 @@ def _refused(landing: Landing, verdict: Verdict) -> Landing:
     if warning := sentences.still_queued(landing):
         landing = posted(landing, warning)
     if verdict.text:
-        return _sent_back(landing, verdict)
+        return _send_back_to_agent(landing, verdict)
     landing = replace(landing, unmerged="")
     if landing.work.verdict == "passed" and landing.state != "pushed":
         return _declined(landing, verdict)
@@ -132,7 +132,7 @@ def _declined(landing: Landing, verdict: Verdict) -> Landing:
     return posted(with_state(landing, "declined"), sentences.declined(landing, verdict))
 
 
-def _sent_back(landing: Landing, verdict: Verdict) -> Landing:
+def _send_back_to_agent(landing: Landing, verdict: Verdict) -> Landing:
     """Reopen the items with the person's reason as a comment, and wake the agent."""
     landing = replace(with_state(landing, "pushed"), send_backs=landing.send_backs + 1)
     for key in landing.claims or landing.keys:
@@ -141,11 +141,11 @@ def _sent_back(landing: Landing, verdict: Verdict) -> Landing:
     return with_effects(landing, Wake(verdict))
 
 
-def _expect_offer(landing: Landing, given: Decided) -> None:
+def _expect_offer(landing: Landing, input: Decided) -> None:
     """Raise Stale unless the answer is about this commit and base, and a yes could merge them."""
-    if given.head != landing.head:
+    if input.head != landing.head:
         raise Stale(f"the branch is at {landing.head[:7]} now")
-    if given.base != landing.base:
+    if input.base != landing.base:
         raise Stale(f"the work is for {landing.base} now")
     if not landing.is_mergeable and landing.state != "approved":
         raise Stale(f"the work is {landing.state}")

@@ -65,7 +65,7 @@ from crewlet.features.landing.checks.machine.transitions import (
 )
 from crewlet.features.landing.checks.machine.verdict import Finding
 
-JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
+FULLY_READ_STATES: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
 """The states in which all of a read of the forge counts, such as CI. In others, only reviews do."""
 
 MAX_EARLIER: Final = 100
@@ -75,32 +75,34 @@ SHOWN_WITHIN: Final = timedelta(minutes=5)
 """How long a pull request may take to show a push, before a person is asked."""
 
 
-def passed(landing: Landing, given: Passed) -> Landing:
+def passed(landing: Landing, input: Passed) -> Landing:
     """Decide what follows a passed check with `workspace.forge`: usually a pull request."""
-    found = given.found
+    check_result = input.found
     landing = bots.after_answer(landing)
     if landing.has_pull and landing.state != "submitted":
         landing = with_head(landing, queue_entry=None)
     if not landing.is_offered:
-        return with_verdict(with_state(landing, "passed"), found.held_by(sentences.UNCLAIMED))
-    if given.hold is not None and not outranks(landing, given.hold, on_forge=True):
-        landing = held(with_check(landing, found), given.hold)
-        return with_verdict(landing, landing.check or found)
+        return with_verdict(
+            with_state(landing, "passed"), check_result.held_by(sentences.UNCLAIMED)
+        )
+    if input.hold is not None and not outranks(landing, input.hold, on_forge=True):
+        landing = held(with_check(landing, check_result), input.hold)
+        return with_verdict(landing, landing.check or check_result)
     is_shown = pull_of(landing).state == "open"
-    is_auto = given.consent.mode(given.merge) == "auto"
+    is_auto = input.consent.mode(input.merge) == "auto"
     if is_auto and not (landing.claims or landing.is_claimed or is_shown):
-        ruled = ruling(landing, Facts(merge=given.merge, found=found, consent=given.consent))
+        ruled = ruling(landing, Facts(merge=input.merge, found=check_result, consent=input.consent))
         if isinstance(ruled, InstructAgent):
-            landing = instructing_agent(with_check(landing, found), ruled)
-            return with_verdict(landing, landing.check or found)
+            landing = instructing_agent(with_check(landing, check_result), ruled)
+            return with_verdict(landing, landing.check or check_result)
         if isinstance(ruled, AskPerson):  # it may be an experiment, which colleagues need not see
-            return asking(landing, found, ruled)
+            return asking(landing, check_result, ruled)
     if landing.state == "waiting" and landing.check is not None and is_shown:
-        return with_verdict(landing, found.held_by(landing.check.obstacle))
-    landing = submitted(with_pull(_wanting_pull(landing), merge=given.merge))
+        return with_verdict(landing, check_result.held_by(landing.check.obstacle))
+    landing = submitted(with_pull(_request_pull(landing), merge=input.merge))
     is_unmended = head_of(landing).was_returned
     return with_verdict(
-        landing, found.held_by("This commit has failed on the forge." if is_unmended else "")
+        landing, check_result.held_by("This commit has failed on the forge." if is_unmended else "")
     )
 
 
@@ -116,7 +118,7 @@ def described(landing: Landing) -> Landing:
     return replace(landing, description=landing.answer, described_in=landing.source.origin.turn_id)
 
 
-def _wanting_pull(landing: Landing) -> Landing:
+def _request_pull(landing: Landing) -> Landing:
     """Note that the work needs a pull request: the closed one again, or after a merge a new one."""
     pull = pull_of(landing)
     if pull.is_followed:
@@ -140,31 +142,31 @@ def without_pull(landing: Landing) -> Landing:
     return replace(landing, pull=None, yes=None if landing.has_pull else landing.yes)
 
 
-def counted_failure(landing: Landing, given: Failed) -> tuple[Landing, Failed]:
+def counted_failure(landing: Landing, input: Failed) -> tuple[Landing, Failed]:
     """Count a check that has failed outside a turn, as after a move of the base.
 
     Return the landing and the failure. That goes to a person in place of the agent after
     MAX_CONFLICTS, or if a person has pushed the commit and the failure is no conflict.
     """
     conflicts = pull_of(landing).conflicts
-    if given.mender != "agent":
-        return landing, given
+    if input.mender != "agent":
+        return landing, input
     if conflicts >= MAX_CONFLICTS or (
-        head_of(landing).is_foreign and given.found.reason != "conflict"
+        head_of(landing).is_foreign and input.found.reason != "conflict"
     ):
-        return landing, replace(given, mender="person")
-    return with_pull(landing, conflicts=conflicts + 1), given
+        return landing, replace(input, mender="person")
+    return with_pull(landing, conflicts=conflicts + 1), input
 
 
 # -- opening ---------------------------------------------------------------------------
 
 
-def _filed(landing: Landing, given: pull_inputs.Filed) -> Landing:
+def _filed(landing: Landing, input: pull_inputs.Filed) -> Landing:
     """Attach the new item. From now on, the work goes back to the agent in the item's turns."""
     _expect(landing, "submitted")
-    origin = on_item(landing.source.origin, given.item.key)
+    origin = on_item(landing.source.origin, input.item.key)
     source = replace(landing.source, origin=origin, conversation=origin.conversation_identity)
-    landing = replace(landing, items=(given.item,), source=source)
+    landing = replace(landing, items=(input.item,), source=source)
     if landing.is_claimed or pull_of(landing).merge == "auto":
         return landing
     # Under `ask`, work outside an item gets a pull request without being called finished. If the
@@ -172,22 +174,22 @@ def _filed(landing: Landing, given: pull_inputs.Filed) -> Landing:
     return replace(needing_yes(landing, sentences.OPENED_EARLY), claim=landing.head)
 
 
-def _opening(landing: Landing, given: pull_inputs.Opening) -> Landing:
+def _opening(landing: Landing, input: pull_inputs.Opening) -> Landing:
     """Note a try to open the pull request, before the request is sent to the forge."""
     _expect(landing, "submitted")
     pull = pull_of(landing)
-    first = pull.first_try or given.at
-    landing = with_pull(_replacing(landing), title=given.title)
-    return with_pull(landing, number=0, tries=pull.tries + 1, first_try=first, last_try=given.at)
+    first = pull.first_try or input.at
+    landing = with_pull(_note_replaced(landing), title=input.title)
+    return with_pull(landing, number=0, tries=pull.tries + 1, first_try=first, last_try=input.at)
 
 
-def _opened(landing: Landing, given: pull_inputs.Opened) -> Landing:
-    if given.found.number != pull_of(landing).number:
-        landing = _replacing(landing)
-    return with_pull(landing, state="open", number=given.found.number, url=given.found.url)
+def _opened(landing: Landing, input: pull_inputs.Opened) -> Landing:
+    if input.found.number != pull_of(landing).number:
+        landing = _note_replaced(landing)
+    return with_pull(landing, state="open", number=input.found.number, url=input.found.url)
 
 
-def _replacing(landing: Landing) -> Landing:
+def _note_replaced(landing: Landing) -> Landing:
     """Add the current pull request's number to `replaced`, because another takes its place."""
     pull = pull_of(landing)
     if not pull.number:
@@ -195,17 +197,17 @@ def _replacing(landing: Landing) -> Landing:
     return with_pull(landing, replaced=(*pull.replaced, pull.number)[-MAX_EARLIER:])
 
 
-def _reopened(landing: Landing, given: pull_inputs.Reopened) -> Landing:
+def _reopened(landing: Landing, input: pull_inputs.Reopened) -> Landing:
     """Resume work whose closed pull request is open again.
 
     Its claim counts again, unless the item has news for the agent. A yes does not: the closing has
     ended it.
     """
     _expect(landing, "withdrawn")
-    found = given.found
+    found = input.found
     if found.state != "open" or found.head != landing.head or landing.work.verdict != "passed":
         raise Stale("its pull request is not open with the passed commit")
-    is_claimed = pull_of(landing).closed_claim == landing.head and not given.has_news
+    is_claimed = pull_of(landing).closed_claim == landing.head and not input.has_news
     landing = with_pull(landing, state="open", closed_claim="", review_request=None)
     landing = with_head(landing, since=None, green_since=None, queued_since=None)
     if not is_claimed:
@@ -214,16 +216,16 @@ def _reopened(landing: Landing, given: pull_inputs.Reopened) -> Landing:
     return submitted(replace(landing, items=items, claim=landing.head))
 
 
-def _titled(landing: Landing, given: pull_inputs.Titled) -> Landing:
-    return with_pull(landing, title=given.title) if landing.has_pull else landing
+def _titled(landing: Landing, input: pull_inputs.Titled) -> Landing:
+    return with_pull(landing, title=input.title) if landing.has_pull else landing
 
 
-def _requested(landing: Landing, given: pull_inputs.Requested) -> Landing:
-    _expect(landing, *JUDGED)
-    return with_pull(landing, review_request=given.request)
+def _requested(landing: Landing, input: pull_inputs.Requested) -> Landing:
+    _expect(landing, *FULLY_READ_STATES)
+    return with_pull(landing, review_request=input.request)
 
 
-def _left(landing: Landing, given: pull_inputs.Left) -> Landing:
+def _forge_removed(landing: Landing, input: pull_inputs.Left) -> Landing:
     """Drop the pull request. Work that was left to it needs a new check."""
     landing = without_pull(landing)
     if landing.state not in ("submitted", "waiting"):
@@ -231,14 +233,14 @@ def _left(landing: Landing, given: pull_inputs.Left) -> Landing:
     return held(landing, Hold("check", "a check with the new `workspace`"))
 
 
-def _unreachable(landing: Landing, given: pull_inputs.Unreachable) -> Landing:
+def _unreachable(landing: Landing, input: pull_inputs.Unreachable) -> Landing:
     """Note that the forge has failed, and call off the step that was due."""
     due = pull_of(landing).due
     # The step may fail each time for this branch alone, which must not hold up the queue.
-    if due in ("check", "update") or (due == "merge" and given.is_lasting):
+    if due in ("check", "update") or (due == "merge" and input.is_lasting):
         landing = with_head(landing, queue_entry=None)
-    wait = waiting_for_person if given.is_lasting else waiting_for_forge
-    return with_pull(wait(landing, f"the forge: {given.reason}"), due="")
+    wait = waiting_for_person if input.is_lasting else waiting_for_forge
+    return with_pull(wait(landing, f"the forge: {input.reason}"), due="")
 
 
 # -- following -------------------------------------------------------------------------
@@ -246,22 +248,24 @@ def _unreachable(landing: Landing, given: pull_inputs.Unreachable) -> Landing:
 
 def is_read(landing: Landing) -> bool:
     """Whether the node reads the pull request's reviews and CI, and not only if it is open."""
-    return landing.pull is not None and (landing.state in JUDGED or landing.is_mergeable)
+    return landing.pull is not None and (landing.state in FULLY_READ_STATES or landing.is_mergeable)
 
 
-def _seen(landing: Landing, given: pull_inputs.PullSnapshot) -> Landing:
+def _snapshot_read(landing: Landing, input: pull_inputs.PullSnapshot) -> Landing:
     """Apply one read of the pull request, with its CI and reviews."""
     _expect_read(landing)
-    landing = with_consent(landing, given.consent)
-    if given.found.head == landing.head and not given.found.shows(landing.head):
-        return _not_shown(landing, given)
+    landing = with_consent(landing, input.consent)
+    if input.found.head == landing.head and not input.found.shows(landing.head):
+        return _wait_until_head_shown(landing, input)
     # Only a claimed item has holds, so a yes to unclaimed work needs a further read.
-    if landing.state not in JUDGED or (landing.state == "declined" and not landing.is_offered):
-        return _only_reviews(landing, given)
-    return queue.after_reading(landing, given)
+    if landing.state not in FULLY_READ_STATES or (
+        landing.state == "declined" and not landing.is_offered
+    ):
+        return _only_reviews(landing, input)
+    return queue.after_reading(landing, input)
 
 
-def _not_shown(landing: Landing, seen: pull_inputs.PullSnapshot) -> Landing:
+def _wait_until_head_shown(landing: Landing, seen: pull_inputs.PullSnapshot) -> Landing:
     """Wait for the pull request to show its head, and then ask a person to reopen it.
 
     Gitea keeps showing the old commit of a pull request that its API has reopened.
@@ -288,17 +292,17 @@ def _only_reviews(landing: Landing, seen: pull_inputs.PullSnapshot) -> Landing:
     return with_pull(landing, due="fetch" if seen.found.head in approved else "")
 
 
-def _fetched(landing: Landing, given: pull_inputs.Fetched) -> Landing:
+def _fetched(landing: Landing, input: pull_inputs.Fetched) -> Landing:
     """Take over a new head: the node's own merge with the base, or else a person's push."""
     _expect_read(landing)
-    if given.old != landing.head:
+    if input.old != landing.head:
         raise Stale(f"the branch is at {landing.head[:7]} now")
     old = head_of(landing)
-    commit = given.work.head
-    landing = with_pull(landing, compared=given.compared)
+    commit = input.work.head
+    landing = with_pull(landing, compared=input.compared)
     if commit == landing.head:
         return landing
-    new = submitted(with_new_work(landing, given.work))
+    new = submitted(with_new_work(landing, input.work))
     if commit == old.update:
         return _updated(landing, new)
     new = replace(new, needs_person=sentences.FOREIGN, foreign=commit)
@@ -324,12 +328,12 @@ def _updated(landing: Landing, new: Landing) -> Landing:
     return with_pull(replace(carried_over(landing, new), opinion=opinion), head=head)
 
 
-def _postponed(landing: Landing, given: pull_inputs.Postponed) -> Landing:
+def _postponed(landing: Landing, input: pull_inputs.Postponed) -> Landing:
     """Handle a merge that the forge has not carried out at once."""
     _expect(landing, "submitted")
-    if given.result.outcome == "rebase":
-        return _not_rebased(landing, can_mend=given.seen is not None and given.seen.retries > 0)
-    return queue.after_postponing(landing, given)
+    if input.result.outcome == "rebase":
+        return _not_rebased(landing, can_mend=input.seen is not None and input.seen.retries > 0)
+    return queue.after_postponing(landing, input)
 
 
 def _not_rebased(landing: Landing, *, can_mend: bool) -> Landing:
@@ -358,50 +362,50 @@ def _not_rebased(landing: Landing, *, can_mend: bool) -> Landing:
     )
 
 
-def _ended(landing: Landing, given: pull_inputs.Ended) -> Landing:
+def _ended(landing: Landing, input: pull_inputs.Ended) -> Landing:
     """Record that the pull request was closed or merged, by the node or by a person."""
-    found = given.found
+    found = input.found
     if found.state == "closed":
         is_done = (
             landing.state in ("submitted", "waiting") and "review" not in landing.claims.values()
         )
         landing = with_pull(landing, state="closed", closed_claim=landing.claim if is_done else "")
-        if closed_at := _closed_at(landing, given):
+        if closed_at := _closed_at(landing, input):
             landing = with_act(landing, Act(effect="stop", by="", at=closed_at))
         return landing if landing.state in ENDED else withdrawn(landing)
     check = landing.check
-    if given.late and check is not None and not landing.source.verdict:
+    if input.late and check is not None and not landing.source.verdict:
         # The turn's answer may not be on the forge yet, and is not about this merge.
         landing = replace(landing, source=replace(landing.source, verdict=check.text))
     if check is None or check.head != found.head:
         text = f"Not checked: the node has no verdict on {found.head[:7]}."
         # The merged commit may have had a verdict, which that of the late commit has replaced.
-        if given.late and given.late == landing.head:
+        if input.late and input.late == landing.head:
             text = f"The pull request ended at {found.head[:7]}."
         check = Finding(verdict="passed", head=found.head, text=text, skipped=True)
     check = check.merged(found.base, found.merge)
-    if found.merged_by and given.by_node is None:
+    if found.merged_by and input.by_node is None:
         check = check.adding(f"The account {found.merged_by} merged it.")
-    if given.by_node and head_of(landing).waiver:
+    if input.by_node and head_of(landing).waiver:
         check = check.adding("A person has waived CI.")
     landing = replace(
         landing,
-        reason=landing.reason if given.by_node or head_of(landing).queued_since else "",
-        work=given.work or replace(landing.work, head=found.head),
-        late=given.late,
+        reason=landing.reason if input.by_node or head_of(landing).queued_since else "",
+        work=input.work or replace(landing.work, head=found.head),
+        late=input.late,
         items=tuple(replace(item, claim="done") for item in landing.items),
     )
-    return merged(landing, replace(check.adding(given.note), reason=""), in_turn=False)
+    return merged(landing, replace(check.adding(input.note), reason=""), in_turn=False)
 
 
-def _closed_at(landing: Landing, given: pull_inputs.Ended) -> datetime | None:
+def _closed_at(landing: Landing, input: pull_inputs.Ended) -> datetime | None:
     """Return the time to store as the refusal, for a pull request that was closed.
 
     It is no earlier than any approval so far, including one that the node has not read yet. So none
     of those can merge the work after a reopening.
     """
     approved_at = landing.yes.at if landing.yes else None
-    noticed_at = max(given.at - CLOCK_ERROR, landing.opened_at or NEVER) if given.at else None
+    noticed_at = max(input.at - CLOCK_ERROR, landing.opened_at or NEVER) if input.at else None
     return max(filter(None, (landing.refused_at, approved_at, noticed_at)), default=None)
 
 
@@ -423,11 +427,11 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     pull_inputs.Reopened: _reopened,
     pull_inputs.Titled: _titled,
     pull_inputs.Requested: _requested,
-    pull_inputs.PullSnapshot: _seen,
+    pull_inputs.PullSnapshot: _snapshot_read,
     pull_inputs.Fetched: _fetched,
     pull_inputs.Postponed: _postponed,
     pull_inputs.Dequeued: queue.after_dequeuing,
     pull_inputs.Ended: _ended,
     pull_inputs.Unreachable: _unreachable,
-    pull_inputs.Left: _left,
+    pull_inputs.Left: _forge_removed,
 }

@@ -53,9 +53,9 @@ ENTRY_TTL: Final = timedelta(minutes=12)
 UNDECIDED_FOR: Final = timedelta(minutes=10)
 """How long the first waits for the forge to work out whether it can merge."""
 
-SLOWER: Final = 3
-GRACE: Final = timedelta(minutes=1)
-"""A check keeps its entry for SLOWER times as long as its last run took, plus GRACE."""
+SLOW_CHECK_FACTOR: Final = 3
+SLOW_CHECK_GRACE: Final = timedelta(minutes=1)
+"""A check keeps its entry for SLOW_CHECK_FACTOR times its last duration, plus this."""
 
 _LAST: Final = datetime.max.replace(tzinfo=UTC)
 
@@ -124,25 +124,29 @@ def _enqueued(landing: Landing, seen: PullSnapshot) -> Landing:
     )
     if seen.waits_in_queue:
         landing = with_head(landing, queue_entry=QueueEntry(since=entry.since, until=entry.until))
-        return waiting_for_forge(_idle(landing), f"its turn in the queue for {landing.base}")
-    return _as_first(landing, replace(entry, first_since=entry.first_since or seen.at), seen)
+        return waiting_for_forge(
+            _without_due_merge(landing), f"its turn in the queue for {landing.base}"
+        )
+    return _at_front(landing, replace(entry, first_since=entry.first_since or seen.at), seen)
 
 
-def _as_first(landing: Landing, entry: QueueEntry, seen: PullSnapshot) -> Landing:
+def _at_front(landing: Landing, entry: QueueEntry, seen: PullSnapshot) -> Landing:
     """Leave the merge due if the check holds for the current base. Otherwise a check is due."""
     if seen.found.mergeability == "unknown":
-        return _undecided(_idle(with_head(landing, queue_entry=entry)), seen.at, seen)
+        return _wait_for_mergeability(
+            _without_due_merge(with_head(landing, queue_entry=entry)), seen.at, seen
+        )
     if seen.base not in entry.tried:
         if len(entry.tried) >= MAX_TRIES:
             why = f"a person: {landing.base} moved during each of {MAX_TRIES} tries"
-            return _set_back(_idle(landing), "stopped", why, seen)
+            return _set_back(_without_due_merge(landing), "stopped", why, seen)
         entry = replace(entry, tried=(*entry.tried, seen.base), undecided_since=None)
     if seen.is_checked:
         return with_head(landing, queue_entry=entry)
     usual = timedelta(seconds=landing.check.seconds if landing.check else 0)
-    until = seen.at + SLOWER * usual + GRACE
+    until = seen.at + SLOW_CHECK_FACTOR * usual + SLOW_CHECK_GRACE
     landing = with_pull(
-        with_head(_idle(landing), queue_entry=replace(entry, until=until)), due="check"
+        with_head(_without_due_merge(landing), queue_entry=replace(entry, until=until)), due="check"
     )
     return waiting_for_forge(landing, f"its check on the new {landing.base}")
 
@@ -153,43 +157,45 @@ def _renewed(entry: QueueEntry, now: datetime) -> QueueEntry:
     return entry if is_fresh else replace(entry, until=now + ENTRY_TTL)
 
 
-def _idle(landing: Landing) -> Landing:
+def _without_due_merge(landing: Landing) -> Landing:
     """Call off the merge that was due."""
     return replace(with_pull(landing, due=""), reason="")
 
 
-def after_postponing(landing: Landing, given: Postponed) -> Landing:
+def after_postponing(landing: Landing, input: Postponed) -> Landing:
     """Handle the forge's answer to a merge that it has not made. See `MergeResult`."""
     assert landing.check is not None
     tested = landing.check.tested
-    result = given.result
+    result = input.result
     match result.outcome:
         case "queued":
-            landing = with_head(landing, queued_since=given.at, queue_request=result.request)
+            landing = with_head(landing, queued_since=input.at, queue_request=result.request)
             landing = with_head(landing, is_stuck=False)
             return waiting_for_forge(
                 with_head(landing, queue_entry=None, setback=None), "the merge queue"
             )
-        case "unapproved" if given.seen and _has_stale_approval(landing, given.seen):
-            landing = with_pull(_idle(with_head(landing, queue_entry=None)), ignores_stale=True)
+        case "unapproved" if input.seen and _has_stale_approval(landing, input.seen):
+            landing = with_pull(
+                _without_due_merge(with_head(landing, queue_entry=None)), ignores_stale=True
+            )
             return waiting_for_forge(landing, "its pull request")
         case "unapproved" | "refused":
             why = f"the forge to allow its merge: {result.reason}"
-            return _set_back(landing, "refused", why, given.seen)
+            return _set_back(landing, "refused", why, input.seen)
         case "behind" if tested != landing.head:
             if head_of(landing).queue_entry is None:  # the cause of its setback is gone
                 return with_head(landing, setback=None)
             return with_pull(with_head(landing, update=tested), due="update")
         case _:
-            return _undecided(landing, given.at, given.seen, result.reason)
+            return _wait_for_mergeability(landing, input.at, input.seen, result.reason)
 
 
 def _has_stale_approval(landing: Landing, seen: PullSnapshot) -> bool:
     return any(one.is_stale and pull_of(landing).may_count(one) for one in seen.reviews)
 
 
-def _undecided(
-    landing: Landing, now: datetime, seen: PullSnapshot | None, said: str = ""
+def _wait_for_mergeability(
+    landing: Landing, now: datetime, seen: PullSnapshot | None, forge_message: str = ""
 ) -> Landing:
     """Wait while the forge cannot tell whether it can merge. After UNDECIDED_FOR, set it back."""
     if (entry := head_of(landing).queue_entry) is None:
@@ -197,7 +203,9 @@ def _undecided(
     since = entry.undecided_since or now
     if now - since >= UNDECIDED_FOR:
         why = "the forge, which cannot tell whether it can merge"
-        return _set_back(landing, "blocked", f"{why}: {said}" if said else why, seen)
+        return _set_back(
+            landing, "blocked", f"{why}: {forge_message}" if forge_message else why, seen
+        )
     landing = with_head(landing, queue_entry=replace(entry, undecided_since=since))
     return waiting_for_forge(landing, "the forge to test its merge")
 
@@ -217,18 +225,18 @@ def must_leave(landing: Landing, seen: PullSnapshot | None = None) -> bool:
     return has_veto or not isinstance(ruling(landing, snapshot.facts_of(landing, seen)), Merge)
 
 
-def after_dequeuing(landing: Landing, given: Dequeued) -> Landing:
+def after_dequeuing(landing: Landing, input: Dequeued) -> Landing:
     """Note the try to take it out of the forge's queue. People hear of a failure only once."""
     head = head_of(landing)
-    if head.queued_since is None or (given.failure and head.is_stuck):
+    if head.queued_since is None or (input.failure and head.is_stuck):
         return landing
-    if given.failure:
-        text = f"{still_in_queue(landing)} ({given.failure})"
+    if input.failure:
+        text = f"{still_in_queue(landing)} ({input.failure})"
         return with_effects(
             with_head(landing, is_stuck=True), *(Comment(key, text) for key in landing.keys)
         )
     landing = with_head(landing, queued_since=None, queue_request="", is_stuck=False)
-    return waiting_for_forge(_idle(landing), "its pull request")
+    return waiting_for_forge(_without_due_merge(landing), "its pull request")
 
 
 def still_in_queue(landing: Landing) -> str:
@@ -259,7 +267,7 @@ def _kept_out(landing: Landing, setback: Setback, seen: PullSnapshot) -> Landing
     again then costs nothing.
     """
     may_ask = setback.kind != "stopped" and seen.is_checked and not seen.waits_in_queue
-    return _waiting_for_retry(landing if may_ask else _idle(landing), setback)
+    return _waiting_for_retry(landing if may_ask else _without_due_merge(landing), setback)
 
 
 def _still_stands(setback: Setback, landing: Landing, seen: PullSnapshot) -> bool:

@@ -93,8 +93,8 @@ def ruling(landing: Landing, facts: Facts) -> Ruling:
     if landing.approved_by:
         return Merge(sentences.said_yes(landing))
     if why := _doubt(landing, facts):
-        return AskPerson(f"{_ended_yes(landing, facts)} {why}".strip())
-    if missing := _instruction(landing, facts) or _need_for_a_yes(landing, facts):
+        return AskPerson(f"{_why_asked_again(landing, facts)} {why}".strip())
+    if missing := _pending_instructions(landing, facts) or _need_for_a_yes(landing, facts):
         return missing
     if facts.is_paused:
         return Hold(PAUSED, f"the pause of {landing.seat} to end")
@@ -140,13 +140,13 @@ def _doubt(landing: Landing, facts: Facts) -> str:
     return sentences.SAME_COMMIT if landing.is_refused and facts.consent.automerge else ""
 
 
-def _ended_yes(landing: Landing, facts: Facts) -> str:
+def _why_asked_again(landing: Landing, facts: Facts) -> str:
     """Say why a person is asked again about a change that has had a yes, or return ''."""
     is_freed = landing.is_freed(facts.consent.automerge)
     return landing.asked if landing.has_had_yes and not (landing.stopped_by or is_freed) else ""
 
 
-def _instruction(landing: Landing, facts: Facts) -> Hold | InstructAgent | None:
+def _pending_instructions(landing: Landing, facts: Facts) -> Hold | InstructAgent | None:
     """With `automerge`, have the agent read its giver's instructions and claim the work again.
 
     Return None if there is nothing to read, or if a person must decide anyway.
@@ -177,7 +177,9 @@ def _need_for_a_yes(landing: Landing, facts: Facts) -> AskPerson | None:
     person's closing of the goal's blocker.
     """
     consent = facts.consent
-    if _ended_yes(landing, facts) or (_is_auto(facts) and landing.needs_yes(consent.automerge)):
+    if _why_asked_again(landing, facts) or (
+        _is_auto(facts) and landing.needs_yes(consent.automerge)
+    ):
         return AskPerson(f"{landing.asked} {consent.doubt}".strip())
     is_stopped = landing.is_stopped(consent.automerge)
     if landing.claims and (is_stopped or not landing.is_claimed):

@@ -20,54 +20,65 @@ SETUP_WAITS: Final = tuple(timedelta(minutes=minutes) for minutes in (1, 4, 10))
 """The waits before each new try, if `setup` fails on the base too, as in a registry's outage."""
 
 
-def still_holds(found: Finding, head: str, base: str, settings: str, now: datetime) -> bool:
-    """Whether the earlier result `found` is a pass that makes a check of these commits needless."""
-    if found.verdict != "passed" or found.at is None or now - found.at > PASS_HOLDS:
+def still_holds(check_result: Finding, head: str, base: str, settings: str, now: datetime) -> bool:
+    """Whether this earlier result is a pass that makes a check of these commits needless."""
+    if (
+        check_result.verdict != "passed"
+        or check_result.at is None
+        or now - check_result.at > PASS_HOLDS
+    ):
         return False
-    return (found.head, found.base, found.settings) == (head, base, settings)
+    return (check_result.head, check_result.base, check_result.settings) == (head, base, settings)
 
 
-def is_repeated(found: Finding, earlier: Finding | None) -> bool:
+def is_repeated(check_result: Finding, earlier: Finding | None) -> bool:
     """Whether the agent has had this failure, and has not changed its work."""
-    return earlier is not None and (earlier.head, earlier.reason) == (found.head, found.reason)
+    return earlier is not None and (earlier.head, earlier.reason) == (
+        check_result.head,
+        check_result.reason,
+    )
 
 
-def is_new_conflict(found: Finding, note: CheckNote) -> bool:
+def is_new_conflict(check_result: Finding, note: CheckNote) -> bool:
     """Whether the failure is a conflict with a commit of the base that is new to the turn.
 
     After MAX_CONFLICTS, no conflict counts as new.
     """
-    if found.reason != "conflict" or len(note.conflicts) >= MAX_CONFLICTS:
+    if check_result.reason != "conflict" or len(note.conflicts) >= MAX_CONFLICTS:
         return False
-    return found.base not in note.conflicts
+    return check_result.base not in note.conflicts
 
 
-def goes_back(found: Finding, earlier: Finding | None, note: CheckNote, retries: int) -> bool:
+def goes_back(
+    check_result: Finding, earlier: Finding | None, note: CheckNote, retries: int
+) -> bool:
     """Whether a failure goes back to the agent in its turn, to be mended.
 
     That happens at most `retries` times, and a conflict with a new commit of the base is not
     counted. If the base itself fails the check, that goes back only once, because mending it may be
     the agent's task.
     """
-    if found.reason not in ("check", "conflict", "base") or is_repeated(found, earlier):
+    if check_result.reason not in ("check", "conflict", "base") or is_repeated(
+        check_result, earlier
+    ):
         return False
     knows_red_base = note.found is not None and note.found.reason == "base"
-    if found.reason == "base" and (found.in_setup or knows_red_base):
+    if check_result.reason == "base" and (check_result.in_setup or knows_red_base):
         return False
-    return is_new_conflict(found, note) or note.sent_back - len(note.conflicts) < retries
+    return is_new_conflict(check_result, note) or note.sent_back - len(note.conflicts) < retries
 
 
-def mender_of(found: Finding, rechecks: int) -> Mender:
+def mender_of(check_result: Finding, rechecks: int) -> Mender:
     """Return who acts on a failure that does not go back to the agent."""
-    is_outage = found.reason == "base" and found.in_setup
+    is_outage = check_result.reason == "base" and check_result.in_setup
     return "node" if is_outage and rechecks < len(SETUP_WAITS) else "person"
 
 
-def needs_second_try(found: Finding, earlier: Finding | None) -> bool:
+def needs_second_try(check_result: Finding, earlier: Finding | None) -> bool:
     """Whether the check runs once more before a person is asked."""
-    if found.reason not in ("check", "base") or found.timed_out:
+    if check_result.reason not in ("check", "base") or check_result.timed_out:
         return False
-    return not is_repeated(found, earlier)
+    return not is_repeated(check_result, earlier)
 
 
 def is_setup_due(landing: Landing, now: datetime) -> bool:

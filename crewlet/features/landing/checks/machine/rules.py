@@ -1,6 +1,6 @@
 """The state machine of a branch on its way to a merge: `step` applies one input. No I/O.
 
-The state is a `Landing`. `given` is the input, and `RULES` at the end names
+The state is a `Landing`. `input` is the input, and `RULES` at the end names
 the function for each. Those for the agent's work, the check and the merge are here; the others are
 in the files beside this one.
 
@@ -77,45 +77,45 @@ MAX_TASKS: Final = 100
 MAX_CONVERSATIONS: Final = 20
 
 
-def step(landing: Landing, given: Input) -> Landing:
+def step(landing: Landing, input: Input) -> Landing:
     """Return the landing after the input. Its `effects` say what the caller must do next.
 
     Raises Stale if the input is about another commit or state.
     """
-    return renewed(RULES[type(given)](landing, given))
+    return renewed(RULES[type(input)](landing, input))
 
 
 # -- the agent works -------------------------------------------------------------------
 
 
-def _started(landing: Landing, given: inputs.Started) -> Landing:
+def _started(landing: Landing, input: inputs.Started) -> Landing:
     """Note what a starting turn knows: its base, its items and its conversation."""
     # `starts[0]` is the base's commit at which the unmerged work began. After a merge, new work
     # begins at the base's tip, unless the checkout has kept unpushed edits on an older commit.
-    is_at_tip = given.has_tip or not landing.work.unpushed
+    is_at_tip = input.has_tip or not landing.work.unpushed
     begins_anew = not landing.starts or (landing.state == "merged" and is_at_tip)
-    if given.tip:
+    if input.tip:
         landing = replace(landing, late="")
-    first = [given.tip] if given.tip and begins_anew else []
-    starts = tuple(dict.fromkeys([*first, *landing.starts, *given.starts]))
+    first = [input.tip] if input.tip and begins_anew else []
+    starts = tuple(dict.fromkeys([*first, *landing.starts, *input.starts]))
     # Drop the middle. The newest commits contain those, unless the base was rewritten.
     if len(starts) > MAX_STARTS:
         starts = (*starts[: MAX_STARTS // 2], *starts[-MAX_STARTS // 2 :])
-    for item in given.items[:1]:
+    for item in input.items[:1]:
         # `is_aside` stays set if a seat other than the item's assignee has begun it.
-        is_aside = given.is_aside and (landing.is_aside or not (landing.made_for or landing.head))
+        is_aside = input.is_aside and (landing.is_aside or not (landing.made_for or landing.head))
         landing = replace(landing, made_for=item.id, is_aside=is_aside)
-    if given.conversation:
-        landing = _with_conversation(landing, given.conversation)
-    if given.chat:  # without unmerged changes, the turn's first message orders new work
-        asked_at = landing.asked_at if landing.has_edits else given.asked_at or landing.asked_at
-        landing = replace(landing, chat=given.chat, asked_at=asked_at)
-    landing = replace(landing, has_outsider=landing.has_outsider or given.has_outsider)
+    if input.conversation:
+        landing = _with_conversation(landing, input.conversation)
+    if input.chat:  # without unmerged changes, the turn's first message orders new work
+        asked_at = landing.asked_at if landing.has_edits else input.asked_at or landing.asked_at
+        landing = replace(landing, chat=input.chat, asked_at=asked_at)
+    landing = replace(landing, has_outsider=landing.has_outsider or input.has_outsider)
     landing = replace(
-        landing, tasks=tuple(dict.fromkeys((*landing.tasks, *given.tasks)))[-MAX_TASKS:]
+        landing, tasks=tuple(dict.fromkeys((*landing.tasks, *input.tasks)))[-MAX_TASKS:]
     )
     return replace(
-        _with_items(landing, given.items), base=landing.base or given.base, starts=starts
+        _with_items(landing, input.items), base=landing.base or input.base, starts=starts
     )
 
 
@@ -136,34 +136,34 @@ def _with_conversation(landing: Landing, conversation: str) -> Landing:
     return replace(landing, worked_in=worked_in[-MAX_CONVERSATIONS:])
 
 
-def _pushed(landing: Landing, given: inputs.Pushed) -> Landing:
+def _pushed(landing: Landing, input: inputs.Pushed) -> Landing:
     """Update the landing to the branch as git has it now. A new commit needs a new check.
 
     A new commit that is found outside a turn was pushed by someone else, and is noted as `foreign`.
     """
-    work = given.work
-    landing = replace(landing, has_outsider=landing.has_outsider or given.has_outsider)
-    is_known = work.head in ("", landing.head, landing.late) or (
+    work = input.work
+    landing = replace(landing, has_outsider=landing.has_outsider or input.has_outsider)
+    has_no_new_commit = work.head in ("", landing.head, landing.late) or (
         landing.state == "merged" and not work.files
     )
-    if is_known and not given.new_base:
+    if has_no_new_commit and not input.new_base:
         # A branch that was merged or deleted has no diff, so the earlier one stays.
         landing = replace(landing, work=replace(landing.work, unpushed=work.unpushed))
-        return landing if landing.state in ENDED else _with_items(landing, given.items)
-    if not given.in_turn:
+        return landing if landing.state in ENDED else _with_items(landing, input.items)
+    if not input.in_turn:
         _expect(landing, "approved", "held", "reviewing", "failed")
-        landing = replace(landing, base=given.new_base or landing.base)
-        if not is_known:
+        landing = replace(landing, base=input.new_base or landing.base)
+        if not has_no_new_commit:
             landing = replace(landing, foreign=work.head)
         return held(with_new_work(landing, work), Hold("check", "a check of its new commit"))
     if landing.merge is not None:
         landing = replace(landing, merges=(*landing.merges, landing.merge)[-MAX_MERGES:], late="")
-        landing = with_effects(landing, *(Reopen(item.key) for item in given.items))
+        landing = with_effects(landing, *(Reopen(item.key) for item in input.items))
     if landing.state in ENDED:
         landing = replace(landing, description="", described_in="")
-        ids = {item.id for item in given.items}
+        ids = {item.id for item in input.items}
         landing = replace(landing, items=tuple(item for item in landing.items if item.id in ids))
-    return _with_items(with_new_work(landing, work), given.items)
+    return _with_items(with_new_work(landing, work), input.items)
 
 
 def _with_items(landing: Landing, items: Iterable[Item]) -> Landing:
@@ -171,12 +171,12 @@ def _with_items(landing: Landing, items: Iterable[Item]) -> Landing:
     return replace(landing, items=(*landing.items, *(one for one in items if one.id not in known)))
 
 
-def _replayed(landing: Landing, given: inputs.Replayed) -> Landing:
+def _replayed(landing: Landing, input: inputs.Replayed) -> Landing:
     """Take over the rebased commit. It is the same change, so a claim and a yes stay."""
-    _expect_head(landing, given.old)
-    landing = needing_yes(landing, given.needs_person)
+    _expect_head(landing, input.old)
+    landing = needing_yes(landing, input.needs_person)
     landing = carried_over(
-        landing, replace(landing, work=replace(given.work, check=None), starts=given.starts)
+        landing, replace(landing, work=replace(input.work, check=None), starts=input.starts)
     )
     return (
         with_state(landing, "pushed")
@@ -185,44 +185,44 @@ def _replayed(landing: Landing, given: inputs.Replayed) -> Landing:
     )
 
 
-def _read(landing: Landing, given: inputs.Read) -> Landing:
+def _read(landing: Landing, input: inputs.Read) -> Landing:
     """Note how far the agent has read an item. If that was news for it, its claim ends."""
     items = tuple(
-        replace(item, read=max(item.read, given.position)) if item.key == given.key else item
+        replace(item, read=max(item.read, input.position)) if item.key == input.key else item
         for item in landing.items
     )
-    return replace(landing, items=items, claim="" if given.had_words else landing.claim)
+    return replace(landing, items=items, claim="" if input.had_words else landing.claim)
 
 
-def _answered(landing: Landing, given: inputs.Answered) -> Landing:
+def _answered(landing: Landing, input: inputs.Answered) -> Landing:
     """Store the turn's answer, and whether it has called the work finished."""
-    landing = stops.after_answer(landing, given)
+    landing = stops.confirm_own_moves(landing, input)
     if landing.state == "withdrawn":  # it got no `Read` inputs during the turn, so catch up
-        for item in given.items:
+        for item in input.items:
             landing = _read(landing, inputs.Read(item.key, item.read, had_words=False))
     is_decided = landing.state not in ENDED and landing.yes is not None
     # Once a person has said yes, the agent can make a claim but not take one back.
-    claims = {item.id: item.claim for item in given.items if item.claim or not is_decided}
-    items = _with_items(landing, given.items).items
+    claims = {item.id: item.claim for item in input.items if item.claim or not is_decided}
+    items = _with_items(landing, input.items).items
     # No new claim counts for stopped work.
-    claimed = landing.claim if landing.is_stopped(given.automerge) else landing.head
+    new_claim = landing.claim if landing.is_stopped(input.automerge) else landing.head
     # An earlier claim ends if the agent has been given new instructions since.
-    kept = landing.claim if given.told_at <= landing.told_at else ""
+    earlier_claim = landing.claim if input.told_at <= landing.told_at else ""
     new = replace(
-        needing_yes(landing, given.needs_person),
-        source=given.source,
-        base=given.base,
-        answer=given.answer,
+        needing_yes(landing, input.needs_person),
+        source=input.source,
+        base=input.base,
+        answer=input.answer,
         items=tuple(replace(one, claim=claims.get(one.id, one.claim)) for one in items),
-        claim={"new": claimed, "kept": kept, "lapsed": ""}[given.claim],
-        told_at=max(landing.told_at, given.told_at),
-        work=replace(landing.work, sent_back=max(landing.work.sent_back, given.source.sent_back)),
+        claim={"new": new_claim, "kept": earlier_claim, "lapsed": ""}[input.claim],
+        told_at=max(landing.told_at, input.told_at),
+        work=replace(landing.work, sent_back=max(landing.work.sent_back, input.source.sent_back)),
     )
     if landing.state == "merged":
         return new
-    if given.offers_help and leftover_rules.is_help(new):
-        new = leftover_rules.as_help(new, has_guest=given.has_guest)
-    if landing.base not in ("", given.base):
+    if input.offers_help and leftover_rules.is_help(new):
+        new = leftover_rules.as_help(new, has_guest=input.has_guest)
+    if landing.base not in ("", input.base):
         return with_new_work(new, new.work)
     is_offered = landing.state in ("waiting", "submitted")
     asks_for_other_items = is_offered and new.claims.keys() != landing.claims.keys()
@@ -231,7 +231,7 @@ def _answered(landing: Landing, given: inputs.Answered) -> Landing:
     )
 
 
-def _flagged(landing: Landing, given: inputs.Flagged) -> Landing:
+def _flagged(landing: Landing, input: inputs.Flagged) -> Landing:
     """Require a person's yes, because the model's provider has stopped a turn as unsafe."""
     return replace(landing, needs_person=sentences.FLAGGED)
 
@@ -239,137 +239,146 @@ def _flagged(landing: Landing, given: inputs.Flagged) -> Landing:
 # -- the node checks -------------------------------------------------------------------
 
 
-def _passed(landing: Landing, given: inputs.Passed) -> Landing:
+def _passed(landing: Landing, input: inputs.Passed) -> Landing:
     """Send work that has passed on: to its reviewer, to a pull request, or to reason.py."""
-    found = given.found
-    _expect_check(landing, found, in_turn=given.in_turn)
+    check_result = input.found
+    _expect_check(landing, check_result, in_turn=input.in_turn)
     if landing.state == "merged":  # by the lander, during the turn's check
         return landing
-    if given.merge != "off":
+    if input.merge != "off":
         landing = leftover_rules.with_pass(landing)
     if landing.state == "withdrawn":
         why = sentences.ASIDE if landing.is_aside else sentences.CLOSED
-        return with_verdict(landing, found if given.merge == "off" else found.held_by(why))
-    landing = with_refusal(landing) if given.is_refused else landing
-    landing = stops.with_branch(with_consent(landing, given.consent), is_deleted=given.is_deleted)
+        return with_verdict(
+            landing, check_result if input.merge == "off" else check_result.held_by(why)
+        )
+    landing = with_refusal(landing) if input.is_refused else landing
+    landing = stops.note_deleted_branch(
+        with_consent(landing, input.consent), is_deleted=input.is_deleted
+    )
     if landing.state != "approved":
-        landing = with_effects(landing, CloseQuestion(sentences.no_answer_needed(found)))
-    if given.submits:
+        landing = with_effects(landing, CloseQuestion(sentences.no_answer_needed(check_result)))
+    if input.submits:
         landing = pull_rules.described(landing)
-    if (unreviewed := reviewer_rules.held_back(landing, given)) is not None:
+    if (unreviewed := reviewer_rules.held_back(landing, input)) is not None:
         return unreviewed
-    if given.submits:
-        return pull_rules.passed(landing, given)
-    return _as_ruled(pull_rules.without_pull(landing), given)
+    if input.submits:
+        return pull_rules.passed(landing, input)
+    return _apply_ruling(pull_rules.without_pull(landing), input)
 
 
-def _as_ruled(landing: Landing, given: inputs.Passed) -> Landing:
+def _apply_ruling(landing: Landing, input: inputs.Passed) -> Landing:
     """Do what reason.py rules. The node pushes only right after this has approved the landing."""
-    found = given.found
+    check_result = input.found
     facts = Facts(
-        merge=given.merge,
-        found=found,
-        hold=given.hold,
-        is_paused=given.is_paused,
-        doubt=given.doubt,
-        consent=given.consent,
+        merge=input.merge,
+        found=check_result,
+        hold=input.hold,
+        is_paused=input.is_paused,
+        doubt=input.doubt,
+        consent=input.consent,
     )
     match ruling(landing, facts):
         case Merge(reason=reason, automerge=automerge):
             is_left_to_lander = (
                 landing.state == "approved" and landing.approved_by and not landing.in_turn
             )
-            in_turn = given.in_turn and not is_left_to_lander
-            landing = replace(with_check(landing, found), automerge=automerge)
+            in_turn = input.in_turn and not is_left_to_lander
+            landing = replace(with_check(landing, check_result), automerge=automerge)
             return approved(landing, reason, in_turn=in_turn)
         case AskPerson() as offer:
-            return asking(landing, found, offer, has_doubt=has_doubt(landing, facts))
+            return asking(landing, check_result, offer, has_doubt=has_doubt(landing, facts))
         case InstructAgent() as tell:
-            landing = instructing_agent(with_check(landing, found), tell)
-            return with_verdict(landing, landing.check or found)
+            landing = instructing_agent(with_check(landing, check_result), tell)
+            return with_verdict(landing, landing.check or check_result)
         case Hold() as hold:
-            landing = held(with_check(landing, found), hold)
-            return with_verdict(landing, landing.check or found)
+            landing = held(with_check(landing, check_result), hold)
+            return with_verdict(landing, landing.check or check_result)
         case DoNotMerge(why=why):
             state = "" if landing.is_claimed else "review"
-            return settled(with_verdict(with_state(landing, "passed"), found.held_by(why)), state)
+            return settled(
+                with_verdict(with_state(landing, "passed"), check_result.held_by(why)), state
+            )
 
 
-def _failed(landing: Landing, given: inputs.Failed) -> Landing:
+def _failed(landing: Landing, input: inputs.Failed) -> Landing:
     """Store a failed check, and pass it to the `mender`: the agent, the node or a person.
 
     The claim and a yes stay, in case the same commit passes later.
     """
-    found = given.found
-    _expect_check(landing, found, in_turn=given.in_turn)
+    check_result = input.found
+    _expect_check(landing, check_result, in_turn=input.in_turn)
     if landing.state in ENDED:
-        return landing if given.mender == "agent" else _for_the_turn(landing, found)
-    if landing.has_pull and not given.in_turn:
-        landing, given = pull_rules.counted_failure(landing, given)
+        return landing if input.mender == "agent" else _report_to_turn_only(landing, check_result)
+    if landing.has_pull and not input.in_turn:
+        landing, input = pull_rules.counted_failure(landing, input)
     was_asked = landing.state == "failed" and landing.mender == "person"
-    rechecks = 0 if given.in_turn else landing.rechecks + 1
-    new = replace(with_state(landing, "failed"), mender=given.mender, rechecks=rechecks)
-    if given.mender == "agent" and given.in_turn:
-        return with_check(new, found)  # the turn goes on, and records only its last verdict
+    rechecks = 0 if input.in_turn else landing.rechecks + 1
+    new = replace(with_state(landing, "failed"), mender=input.mender, rechecks=rechecks)
+    if input.mender == "agent" and input.in_turn:
+        return with_check(new, check_result)  # the turn goes on, and records only its last verdict
     if landing.requests or landing.has_pull:
         new = with_effects(new, *(SetState(key, "doing") for key in landing.claims))
-    new = with_verdict(new, found)
-    if given.mender == "agent":
-        return with_effects(new, CloseQuestion(sentences.no_answer_needed(found)), Wake())
-    if given.mender == "node":
+    new = with_verdict(new, check_result)
+    if input.mender == "agent":
+        return with_effects(new, CloseQuestion(sentences.no_answer_needed(check_result)), Wake())
+    if input.mender == "node":
         return replace(new, hold=Hold("setup", "another try of `setup`"))
-    if found.reason == "base":
+    if check_result.reason == "base":
         new = replace(new, hold=Hold("base", f"{landing.base} to be mended"))
-    if was_asked and not given.in_turn:
+    if was_asked and not input.in_turn:
         return new
-    if landing.items or given.in_turn:
-        return with_effects(new, AskForHelp(is_repeated=was_asked and given.is_rerun))
-    return posted(new, with_work("", found.text))
+    if landing.items or input.in_turn:
+        return with_effects(new, AskForHelp(is_repeated=was_asked and input.is_rerun))
+    return posted(new, with_work("", check_result.text))
 
 
-def _unchanged(landing: Landing, given: inputs.Unchanged) -> Landing:
+def _unchanged(landing: Landing, input: inputs.Unchanged) -> Landing:
     """Handle a branch that adds nothing to the base, so that there is nothing to merge.
 
     If the seat merges, its claimed items go to `review`, for a person to accept. A goal whose parts
     have done the work gets the state that the agent has claimed.
     """
-    found = given.found
-    _expect_head(landing, found.head)
+    check_result = input.found
+    _expect_head(landing, check_result.head)
     if landing.state not in ENDED:
         was_merged_by_hand = landing.work.files and landing.work.verdict == "passed"
         landing = with_state(
-            landing if was_merged_by_hand else with_check(landing, found), "passed"
+            landing if was_merged_by_hand else with_check(landing, check_result), "passed"
         )
     landing = replace(landing, unmerged="")
     landing = with_effects(
-        _for_the_turn(landing, found), CloseQuestion(sentences.no_answer_needed(found))
+        _report_to_turn_only(landing, check_result),
+        CloseQuestion(sentences.no_answer_needed(check_result)),
     )
-    return settled(landing, "" if given.merge == "off" else "review", but=given.goals)
+    return settled(landing, "" if input.merge == "off" else "review", but=input.goals)
 
 
-def _for_the_turn(landing: Landing, found: Finding) -> Landing:
+def _report_to_turn_only(landing: Landing, check_result: Finding) -> Landing:
     """Record a verdict as the turn's result, and leave the landing's own verdict as it is."""
-    source = replace(landing.source, verdict="" if found == landing.check else found.text)
-    return with_effects(replace(landing, source=source), Record(found))
+    source = replace(
+        landing.source, verdict="" if check_result == landing.check else check_result.text
+    )
+    return with_effects(replace(landing, source=source), Record(check_result))
 
 
-def _held(landing: Landing, given: inputs.Held) -> Landing:
+def _held(landing: Landing, input: inputs.Held) -> Landing:
     _expect(landing, "waiting", "held")
-    return held(landing, given.hold)
+    return held(landing, input.hold)
 
 
 # -- the item changes ------------------------------------------------------------------
 
 
-def _withdrawn(landing: Landing, given: inputs.Withdrawn) -> Landing:
+def _withdrawn(landing: Landing, input: inputs.Withdrawn) -> Landing:
     """Withdraw the work, because its items were closed or taken from the seat.
 
     If the branch has other items too, and no lost item was claimed, it goes on without the lost.
     """
     if landing.state in ENDED:
         return landing
-    others = tuple(item for item in landing.items if item.key not in given.keys)
-    if given.keys and others and landing.claims.keys().isdisjoint(given.keys):
+    others = tuple(item for item in landing.items if item.key not in input.keys)
+    if input.keys and others and landing.claims.keys().isdisjoint(input.keys):
         return replace(landing, items=others)
     if others or not (landing.needs_claim or landing.made_for):
         # Later work will include these commits.
@@ -377,19 +386,19 @@ def _withdrawn(landing: Landing, given: inputs.Withdrawn) -> Landing:
     return withdrawn(landing)
 
 
-def _restored(landing: Landing, given: inputs.Restored) -> Landing:
+def _restored(landing: Landing, input: inputs.Restored) -> Landing:
     """Bring back passed work that was withdrawn or sent back, because a person says yes to it."""
-    _expect_head(landing, given.head)
+    _expect_head(landing, input.head)
     if not landing.is_set_aside:
         raise Stale(f"the work is {landing.state}")
     return with_state(landing, "passed")
 
 
-def _moved(landing: Landing, given: inputs.Moved) -> Landing:
+def _moved(landing: Landing, input: inputs.Moved) -> Landing:
     """Give the branch to the item's new assignee. The former seat's lander ends its request."""
-    if given.seat == landing.seat:
+    if input.seat == landing.seat:
         return landing
-    work = replace(landing.work, seat=given.seat, unpushed="")
+    work = replace(landing.work, seat=input.seat, unpushed="")
     if landing.state == "merged":
         return replace(landing, work=work)
     return replace(
@@ -400,31 +409,33 @@ def _moved(landing: Landing, given: inputs.Moved) -> Landing:
 # -- the node merges -------------------------------------------------------------------
 
 
-def _refused(landing: Landing, given: inputs.Refused) -> Landing:
+def _refused(landing: Landing, input: inputs.Refused) -> Landing:
     """Ask a person, because the node could not push the merge."""
     _expect(landing, "approved", "reviewing")
-    _expect_head(landing, given.head)
+    _expect_head(landing, input.head)
     if landing.check is None:
         return held(replace(landing, yes=None), Hold("check", "a check of its new commit"))
-    return offered(landing, landing.check.held_by(given.reason))
+    return offered(landing, landing.check.held_by(input.reason))
 
 
-def _merged(landing: Landing, given: inputs.Merged) -> Landing:
+def _merged(landing: Landing, input: inputs.Merged) -> Landing:
     """Record the merge. The base has the work, whatever was decided meanwhile."""
-    found = given.found
-    _expect_head(landing, found.head)
+    check_result = input.found
+    _expect_head(landing, check_result.head)
     if landing.state == "merged":
         return landing
-    return merged(unclaimed(landing) if given.has_news else landing, found, in_turn=given.in_turn)
+    return merged(
+        unclaimed(landing) if input.has_news else landing, check_result, in_turn=input.in_turn
+    )
 
 
-def _expect_check(landing: Landing, found: Finding, *, in_turn: bool) -> None:
+def _expect_check(landing: Landing, check_result: Finding, *, in_turn: bool) -> None:
     """Raise Stale if the verdict is outdated.
 
     Any verdict is outdated once the head has changed. One from outside a turn is also outdated if a
     turn or a person has changed the landing's state meanwhile.
     """
-    _expect_head(landing, found.head)
+    _expect_head(landing, check_result.head)
     if not in_turn:
         _expect(landing, "approved", "held", "reviewing", "failed", "submitted")
 
@@ -455,8 +466,8 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.CommentHandled: person_rules.comment_handled,
     inputs.RequestRefreshed: consent_rules.request_refreshed,
     inputs.ActsRead: consent_rules.acts_read,
-    inputs.TakingBack: stops.taking_back,
-    inputs.MovedBack: stops.moved_back,
+    inputs.TakingBack: stops.note_own_move,
+    inputs.MovedBack: stops.apply_move_back,
     inputs.Withdrawn: _withdrawn,
     inputs.Restored: _restored,
     inputs.Moved: _moved,

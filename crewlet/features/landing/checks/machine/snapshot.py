@@ -72,10 +72,12 @@ SLOW_AFTER: Final = timedelta(hours=2)
 
 def after_reading(landing: Landing, seen: PullSnapshot) -> Landing:
     """Return the landing after one read. Its `pull.due` says what the node does next."""
-    landing = with_reviews(_noted(landing, seen), seen, (landing.head, *head_of(landing).earlier))
-    # `_protected` sets `lacks_approval` again if it still applies. But after a move of the base an
-    # earlier condition decides, so it is kept then. Otherwise each move would request the review
-    # anew.
+    landing = with_reviews(
+        _note_ci_and_comments(landing, seen), seen, (landing.head, *head_of(landing).earlier)
+    )
+    # `_blocked_by_protection` sets `lacks_approval` again if it still applies. But after a move of
+    # the base an earlier condition decides, so it is kept then. Otherwise each move would request
+    # the review anew.
     has_base_moved = seen.found.head == landing.head and seen.base != pull_of(landing).compared.base
     lacks_approval = pull_of(landing).lacks_approval and has_base_moved and not seen.found.is_draft
     landing = with_pull(landing, due="", lacks_approval=lacks_approval, is_rebased=seen.is_rebased)
@@ -85,29 +87,29 @@ def after_reading(landing: Landing, seen: PullSnapshot) -> Landing:
     for condition in CONDITIONS:
         if (decided := condition(landing, seen)) is not None:
             return decided
-    return _as_ruled(landing, seen)
+    return _apply_ruling(landing, seen)
 
 
-def _as_ruled(landing: Landing, seen: PullSnapshot) -> Landing:
+def _apply_ruling(landing: Landing, seen: PullSnapshot) -> Landing:
     """The forge is ready to merge: do what reason.py decides."""
     assert landing.check is not None
     facts = facts_of(landing, seen)
     match ruling(landing, facts):
         case Merge(reason=reason, automerge=automerge):
-            merging = _doing(landing, "merge", f"its merge ({reason})")
+            merging = _with_next_step(landing, "merge", f"its merge ({reason})")
             return replace(merging, reason=reason, automerge=automerge)
         case AskPerson() as offer:
-            offer = replace(offer, why=_offer(landing, offer.why))
+            offer = replace(offer, why=_request_text(landing, offer.why))
             return asking(landing, landing.check, offer, has_doubt=has_doubt(landing, facts))
         case InstructAgent() as tell:
             return instructing_agent(landing, tell)
         case Hold() as hold:
-            return _waiting(landing, hold)
+            return _with_hold(landing, hold)
         case DoNotMerge():
             return waiting_for_person(landing, "a person to merge it")
 
 
-def _offer(landing: Landing, why: str) -> str:
+def _request_text(landing: Landing, why: str) -> str:
     """Return the text of a request to merge: why it is asked, who objects, and the URL."""
     pull = pull_of(landing)
     objects = f"{who_objects(pull.objections, Audience(()))}." if pull.objections.by else ""
@@ -116,12 +118,12 @@ def _offer(landing: Landing, why: str) -> str:
 
 def with_needs(landing: Landing, seen: PullSnapshot) -> Landing:
     """Note what the merge still needs from people, so that advice.py can tell them."""
-    against = [one for one in seen.reviews if not one.approves and not one.is_agents]
+    change_requests = [one for one in seen.reviews if not one.approves and not one.is_agents]
     why = ""
-    if against and against[0].is_disabled:
+    if change_requests and change_requests[0].is_disabled:
         why = "a person who has left has requested changes"
-    elif against:
-        why = f"`{against[0].by}` has requested changes, and must review it again"
+    elif change_requests:
+        why = f"`{change_requests[0].by}` has requested changes, and must review it again"
     elif seen.lacks_approval or (
         head_of(landing).was_blocked and not (seen.approvals or seen.demands)
     ):
@@ -129,7 +131,9 @@ def with_needs(landing: Landing, seen: PullSnapshot) -> Landing:
     needs_yes = landing.check is not None and isinstance(
         ruling(landing, facts_of(landing, seen)), AskPerson
     )
-    vetoes = tuple(Veto(one.person or one.by, one.may_say_yes, one.is_disabled) for one in against)
+    vetoes = tuple(
+        Veto(one.person or one.by, one.may_say_yes, one.is_disabled) for one in change_requests
+    )
     found = Objections()
     if pull_of(landing).merge != "off":
         found = objections(landing, seen.consent)
@@ -138,15 +142,17 @@ def with_needs(landing: Landing, seen: PullSnapshot) -> Landing:
     )
 
 
-def _noted(landing: Landing, seen: PullSnapshot) -> Landing:
+def _note_ci_and_comments(landing: Landing, seen: PullSnapshot) -> Landing:
     """Note since when CI has been green on this head, and whether the repository has CI at all.
 
     A new comment of a person also resets the counts of how often the work was sent back.
     """
     pull = pull_of(landing)
-    said = (one for one in seen.consent.acts if one.is_own and one.effect != "courtesy")
-    if (spoken := max((one.position for one in said if one.field), default=0)) > pull.spoken:
-        landing = with_pull(landing, spoken=spoken, rounds=0, conflicts=0)
+    own_acts = (one for one in seen.consent.acts if one.is_own and one.effect != "courtesy")
+    if (
+        last_comment := max((one.position for one in own_acts if one.field), default=0)
+    ) > pull.spoken:
+        landing = with_pull(landing, spoken=last_comment, rounds=0, conflicts=0)
         landing = with_head(landing, was_returned=False)
     if seen.found.head != landing.head:
         return landing
@@ -164,7 +170,7 @@ def _noted(landing: Landing, seen: PullSnapshot) -> Landing:
 # -- the conditions --------------------------------------------------------------------
 
 
-def _set_aside(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _draft_or_other_base(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Wait for a person who has made the pull request a draft, or changed its base."""
     if seen.found.is_draft:
         return waiting_for_person(landing, "a person to mark the draft as ready")
@@ -191,7 +197,7 @@ def _failed(landing: Landing, seen: PullSnapshot) -> Landing | None:
     )
     was_asked = landing.mender == "person" and has_failed_ci
     if was_asked and head_of(landing).green_since and not _agents_objections(landing, seen):
-        return _doing(with_head(landing, was_returned=False), "check", "its check")
+        return _with_next_step(with_head(landing, was_returned=False), "check", "its check")
     return landing
 
 
@@ -215,7 +221,7 @@ def _unchecked(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Have the work checked. That also finds a conflict, and sends it back."""
     has_conflict = pull_of(landing).compared.conflicts and not seen.is_checked
     if has_conflict or landing.work.verdict != "passed":
-        return _doing(landing, "check", "its check")
+        return _with_next_step(landing, "check", "its check")
     return None
 
 
@@ -226,16 +232,18 @@ def _red_ci(landing: Landing, seen: PullSnapshot) -> Landing | None:
         return None
     if set(red) <= set(named(seen.base_jobs, "red")):
         return _unless_waived(landing, *troubles_of(seen.jobs, landing.base))
-    return _returned(
+    return _send_failure_back(
         landing, seen, f"CI failed on {_head_and_url(landing)}: {listed(red)}.", seen.logs
     )
 
 
 def _agents_review(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Send the work back if an agent has requested changes to this head."""
-    if not (said := _agents_objections(landing, seen)):
+    if not (objections_text := _agents_objections(landing, seen)):
         return None
-    return _returned(landing, seen, f"An agent requests changes to {_head_and_url(landing)}.", said)
+    return _send_failure_back(
+        landing, seen, f"An agent requests changes to {_head_and_url(landing)}.", objections_text
+    )
 
 
 def _unfinished_ci(landing: Landing, seen: PullSnapshot) -> Landing | None:
@@ -273,7 +281,7 @@ def _needless_waiver(landing: Landing, seen: PullSnapshot) -> Landing | None:
         return None
     if head.waiver == HIDDEN.kind and seen.found.mergeability not in ("clean", "has_hooks"):
         return None
-    return _doing(with_head(landing, waiver=""), "check", "its check")
+    return _with_next_step(with_head(landing, waiver=""), "check", "its check")
 
 
 def _changes_requested(landing: Landing, seen: PullSnapshot) -> Landing | None:
@@ -282,7 +290,7 @@ def _changes_requested(landing: Landing, seen: PullSnapshot) -> Landing | None:
     return waiting_for_person(landing, f"a new review by {listed(people)}") if people else None
 
 
-def _asked(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _awaits_answer(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Change nothing while a person has been asked, and has not said yes."""
     return landing if landing.state != "submitted" and not landing.approved_by else None
 
@@ -302,10 +310,10 @@ def _new_settings(landing: Landing, seen: PullSnapshot) -> Landing | None:
     Work that is in the node's queue is skipped, because the queue checks it in its turn.
     """
     is_due = seen.has_new_settings and head_of(landing).queue_entry is None
-    return _doing(landing, "check", "its check") if is_due else None
+    return _with_next_step(landing, "check", "its check") if is_due else None
 
 
-def _protected(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _blocked_by_protection(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Wait for what the branch's protection demands. Until then, a yes could merge nothing."""
     if seen.lacks_approval:
         facts = facts_of(landing, seen)
@@ -326,7 +334,7 @@ def _protected(landing: Landing, seen: PullSnapshot) -> Landing | None:
 
 
 CONDITIONS: Final[tuple[Callable[[Landing, PullSnapshot], Landing | None], ...]] = (
-    _set_aside,
+    _draft_or_other_base,
     _new_commits,
     _failed,
     _held,
@@ -334,15 +342,15 @@ CONDITIONS: Final[tuple[Callable[[Landing, PullSnapshot], Landing | None], ...]]
     _unchecked,
     _red_ci,
     _agents_review,
-    bots.sent_back,
+    bots.send_reviews_to_agent,
     _unfinished_ci,
     _hidden_check,
     _needless_waiver,
     _changes_requested,
-    _asked,
+    _awaits_answer,
     _queued,
     _new_settings,
-    _protected,
+    _blocked_by_protection,
 )
 
 
@@ -404,15 +412,15 @@ def with_head(landing: Landing, **changes: Any) -> Landing:
 
 def waiting_for_forge(landing: Landing, what: str) -> Landing:
     """Note that the work waits for `what`, which needs no act of a person."""
-    return _waiting(landing, Hold("forge", what))
+    return _with_hold(landing, Hold("forge", what))
 
 
 def waiting_for_person(landing: Landing, what: str) -> Landing:
     """Note that the work waits for `what`, which a person must do."""
-    return _waiting(landing, Hold("review", what))
+    return _with_hold(landing, Hold("review", what))
 
 
-def _waiting(landing: Landing, hold: Hold) -> Landing:
+def _with_hold(landing: Landing, hold: Hold) -> Landing:
     """Set the hold of submitted work.
 
     In any other state the landing stays as it is, so that an open request is not ended and made
@@ -421,7 +429,7 @@ def _waiting(landing: Landing, hold: Hold) -> Landing:
     return replace(landing, hold=hold) if landing.state == "submitted" else landing
 
 
-def _doing(landing: Landing, due: Due, what: str) -> Landing:
+def _with_next_step(landing: Landing, due: Due, what: str) -> Landing:
     """Make `due` the node's next step. Meanwhile people see that the work waits for `what`."""
     return with_pull(waiting_for_forge(submitted(landing), what), due=due)
 
@@ -446,7 +454,7 @@ def _unless_waived(landing: Landing, *troubles: Trouble) -> Landing | None:
     return replace(asked, needs_person=landing.needs_person, yes=landing.yes)
 
 
-def _returned(landing: Landing, seen: PullSnapshot, text: str, output: str) -> Landing:
+def _send_failure_back(landing: Landing, seen: PullSnapshot, text: str, output: str) -> Landing:
     """Send the failure to the agent, or ask a person if the agent cannot mend it."""
     rounds = pull_of(landing).rounds
     head = head_of(landing)

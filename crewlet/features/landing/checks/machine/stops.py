@@ -1,7 +1,8 @@
 """Stops a merge when its item is moved back to `todo` or `doing`, or its branch is deleted.
 
-Either act ends the agent's claim that the work is finished, and any earlier yes of a person. A
-later yes counts. After a move, the agent's next claim only asks a person to merge. No I/O.
+Before either, the agent may have called the work finished (`claim`), and a person may have approved
+it (`yes`). Both then no longer count, but a later approval does. If the agent calls the work
+finished again after a move, the node asks a person, even under `merge: auto`. No I/O.
 """
 
 from msgspec.structs import replace
@@ -21,41 +22,42 @@ from crewlet.features.landing.checks.machine.transitions import (
 )
 
 
-def taking_back(landing: Landing, given: TakingBack) -> Landing:
+def note_own_move(landing: Landing, input: TakingBack) -> Landing:
     """Note that the agent's running turn has moved its own item back.
 
     For now that only holds the merge, because the same turn may claim the item again. Moves that
     earlier turns have left become final.
     """
-    move = given.move
+    move = input.move
     for earlier in landing.moves:
         if earlier.step != move.step:
-            landing = moved_back(landing, MovedBack(earlier))
+            landing = apply_move_back(landing, MovedBack(earlier))
     return replace(landing, moves=(*(one for one in landing.moves if one.key != move.key), move))
 
 
-def after_answer(landing: Landing, given: Answered) -> Landing:
+def confirm_own_moves(landing: Landing, input: Answered) -> Landing:
     """Make the agent's own moves final, except those whose item the same turn has claimed again."""
-    claimed = {item.key for item in given.items if item.claim}
+    reclaimed_keys = {item.key for item in input.items if item.claim}
     for move in landing.moves:
-        if move.step != given.source.step or move.key not in claimed:
-            landing = moved_back(landing, MovedBack(move))
+        if move.step != input.source.step or move.key not in reclaimed_keys:
+            landing = apply_move_back(landing, MovedBack(move))
         elif landing.state in ("waiting", "submitted"):
             landing = with_effects(landing, SetState(move.key, "review"))
     return replace(landing, moves=())
 
 
-def moved_back(landing: Landing, given: MovedBack) -> Landing:
+def apply_move_back(landing: Landing, input: MovedBack) -> Landing:
     """End the claim, and a yes from before the move. It is safe to repeat with the same move."""
-    move = given.move
+    move = input.move
     landing = replace(landing, moves=tuple(one for one in landing.moves if one != move))
-    stop = Act(effect="stop", by="", at=move.at)  # it names no one who would have to take it back
+    # `by` is empty, because a stop with a name also makes later work wait for an approver.
+    stop = Act(effect="stop", by="", at=move.at)
     if landing.state == "withdrawn" and landing.pull is not None:  # a person has reopened the item
         return with_act(landing, stop)
     if landing.state in ENDED:
         return landing
-    is_known = landing.refused_at is not None and move.at <= landing.refused_at
-    if is_known and not landing.claim:
+    is_already_recorded = landing.refused_at is not None and move.at <= landing.refused_at
+    if is_already_recorded and not landing.claim:
         return landing
     if landing.has_yes_since(move.at):
         return with_act(replace(landing, claim=""), stop)
@@ -64,20 +66,20 @@ def moved_back(landing: Landing, given: MovedBack) -> Landing:
     )
     # A person's move is an objection that their `automerge` can end. After an agent's, only a yes
     # merges the work.
-    needing_person = needing_consent if move.is_persons else needing_yes
+    require_person = needing_consent if move.is_persons else needing_yes
     if landing.yes is not None:
         landing = replace(
-            needing_person(landing, sentences.moved_after_yes(move, landing.yes.by)), yes=None
+            require_person(landing, sentences.moved_after_yes(move, landing.yes.by)), yes=None
         )
     elif move.key in landing.claims:
-        landing = needing_person(landing, sentences.STOPPED)
+        landing = require_person(landing, sentences.STOPPED)
     elif landing.has_pull and not move.is_persons:
         landing = needing_yes(landing, sentences.STOPPED)
     items = tuple(replace(one, claim="") if one.key == move.key else one for one in landing.items)
-    return _at_rest(replace(landing, items=items), move)
+    return _halt_merge(replace(landing, items=items), move)
 
 
-def _at_rest(landing: Landing, move: Move) -> Landing:
+def _halt_merge(landing: Landing, move: Move) -> Landing:
     """Take the work off the way to its merge, after one of its items was moved back."""
     if landing.state in ("pushed", "failed", "declined"):
         return landing
@@ -89,7 +91,7 @@ def _at_rest(landing: Landing, move: Move) -> Landing:
     )
 
 
-def with_branch(landing: Landing, *, is_deleted: bool) -> Landing:
+def note_deleted_branch(landing: Landing, *, is_deleted: bool) -> Landing:
     """Note whether the branch exists. If it is newly found deleted, a new yes is needed.
 
     Git does not say when it was deleted, so any claim or yes so far may be older.

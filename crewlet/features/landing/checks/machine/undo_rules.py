@@ -37,35 +37,37 @@ def may_start_again(landing: Landing) -> bool:
     return landing.is_nodes_revert and landing.state in ("failed", "passed", "waiting", "declined")
 
 
-def reverted(landing: Landing, given: inputs.Reverted) -> Landing:
+def reverted(landing: Landing, input: inputs.Reverted) -> Landing:
     """Take the node's revert as the landing's work. It goes on once it has an item."""
     if landing.head and not may_start_again(landing):
         raise inputs.Stale(f"the work is {landing.state}")
-    source = replace(landing.source, began=given.undo.at, is_trusted=True)
+    source = replace(landing.source, began=input.undo.at, is_trusted=True)
     landing = replace(
-        landing, undo=given.undo, base=given.base, starts=(given.start,), source=source
+        landing, undo=input.undo, base=input.base, starts=(input.start,), source=source
     )
-    landing = with_effects(with_new_work(landing, given.work), RecordUndo())
+    landing = with_effects(with_new_work(landing, input.work), RecordUndo())
     return (
-        _on_its_way(with_effects(landing, CloseQuestion(sentences.NEW_REVERT)))
+        _approve_or_ask(with_effects(landing, CloseQuestion(sentences.NEW_REVERT)))
         if landing.items
         else landing
     )
 
 
-def filed(landing: Landing, given: inputs.UndoFiled) -> Landing:
+def filed(landing: Landing, input: inputs.UndoFiled) -> Landing:
     """Make the revert the work of its new item, so that a turn there gets its branch."""
     if landing.undo is None or landing.items:
         return landing
-    origin = on_item(Origin(turn_id=landing.id), given.item.key)
+    origin = on_item(Origin(turn_id=landing.id), input.item.key)
     conversation = origin.conversation_identity
     source = LastTurn(
         origin=origin, conversation=conversation, began=landing.undo.at, is_trusted=True
     )
-    return _on_its_way(replace(landing, items=(given.item,), made_for=given.item.id, source=source))
+    return _approve_or_ask(
+        replace(landing, items=(input.item,), made_for=input.item.id, source=source)
+    )
 
 
-def _on_its_way(landing: Landing) -> Landing:
+def _approve_or_ask(landing: Landing) -> Landing:
     """Give the revert the command's yes, or ask that person what to do about its conflicts."""
     assert landing.undo is not None
     undo = landing.undo
@@ -84,8 +86,8 @@ def _on_its_way(landing: Landing) -> Landing:
     return approved(landing, sentences.said_yes(landing), in_turn=False)
 
 
-def reapplied(landing: Landing, given: inputs.Reapplied) -> Landing:
+def reapplied(landing: Landing, input: inputs.Reapplied) -> Landing:
     """Note the undone change as refused, so that `automerge` merges only another one."""
     return replace(
-        landing, refused=tuple(dict.fromkeys((*landing.refused, given.commit)))[-MAX_ACTS:]
+        landing, refused=tuple(dict.fromkeys((*landing.refused, input.commit)))[-MAX_ACTS:]
     )

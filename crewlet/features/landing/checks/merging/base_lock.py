@@ -11,9 +11,9 @@ from typing import Final
 
 from msgspec import Struct, field
 
-SLOWER: Final = 3
-"""A branch loses the lock after SLOWER times its usual check, plus GRACE_S."""
-GRACE_S: Final = 30.0
+SLOW_CHECK_FACTOR: Final = 3
+"""A branch loses the lock after this many times its usual check, plus SLOW_CHECK_GRACE_S."""
+SLOW_CHECK_GRACE_S: Final = 30.0
 
 
 class BaseLock(Struct):
@@ -39,7 +39,9 @@ class BaseLock(Struct):
         # The stack releases the lock exactly once: at the block's end, or when the timer fires.
         with ExitStack() as stack:
             stack.callback(self._leave)
-            timer = asyncio.get_running_loop().call_later(SLOWER * usual_s + GRACE_S, stack.close)
+            timer = asyncio.get_running_loop().call_later(
+                SLOW_CHECK_FACTOR * usual_s + SLOW_CHECK_GRACE_S, stack.close
+            )
             stack.callback(timer.cancel)
             yield
 

@@ -61,13 +61,13 @@ class LandingController:
         self.changed = asyncio.Event()
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
 
-    async def apply(self, landing: Landing, given: Input | None = None) -> Landing:
+    async def apply(self, landing: Landing, input: Input | None = None) -> Landing:
         """Apply the input to the stored landing, and return that. Without an input, only read.
 
         `landing` says which landing that is. It is also the starting state if none is stored yet.
         """
         async with self._lock(landing.id):
-            return await self._apply(landing, given)
+            return await self._apply(landing, input)
 
     @asynccontextmanager
     async def locked(self, landing: Landing) -> AsyncIterator[Apply]:
@@ -106,7 +106,7 @@ class LandingController:
                     if landing is not None and landing.is_open and landing.seat == self.seat:
                         self.landings[id] = landing
                     else:
-                        await self._forget(id)
+                        await self._drop_from_open(id)
 
     async def load_unmerged(self, id: str) -> None:
         """Read one landing, and add it to `unmerged` or remove it from there."""
@@ -130,30 +130,30 @@ class LandingController:
     def _lock(self, id: str) -> asyncio.Lock:
         return self._locks.setdefault(id, asyncio.Lock())
 
-    async def _apply(self, default: Landing, given: Input | None) -> Landing:
+    async def _apply(self, default: Landing, input: Input | None) -> Landing:
         """Do the work of `apply`, with the lock held. Effects left by a crash go first."""
         stored, revision = await self.store.read(default.id)
         if stored is None and default.changed_at != NEVER:  # it was stored once, and is gone
-            await self._forget(default.id)
+            await self._drop_from_open(default.id)
             raise Stale("its item was purged")
-        if stored is not None and stored.seat != self.seat and not isinstance(given, Moved):
-            await self._forget(stored.id)
+        if stored is not None and stored.seat != self.seat and not isinstance(input, Moved):
+            await self._drop_from_open(stored.id)
             raise Stale(f"{stored.seat} has the branch {stored.branch} now")
         if stored is not None and stored.effects:
             await self.check_fence()
-            stored, revision = await self._settle(stored, revision)
+            stored, revision = await self._carry_out_effects(stored, revision)
         old = stored or default
-        if given is None or (new := rules.step(old, given)) == stored:
+        if input is None or (new := rules.step(old, input)) == stored:
             return old
         new = timestamped(new, self.host.clock.now())
         revision = await self._write(stored, new, revision)
         if new.effects:
-            new, _ = await self._settle(new, revision)
+            new, _ = await self._carry_out_effects(new, revision)
         if new.state == "approved":
             self.changed.set()
         return new
 
-    async def _settle(self, landing: Landing, revision: int) -> tuple[Landing, int]:
+    async def _carry_out_effects(self, landing: Landing, revision: int) -> tuple[Landing, int]:
         """Carry out the effects, then store the landing without them. Return its revision too."""
         for effect in landing.effects:
             await carry_out(self.host, landing, effect, self.fence)
@@ -172,10 +172,10 @@ class LandingController:
         if new.is_open and new.seat == self.seat:
             self.landings[new.id] = new
         else:
-            await self._forget(new.id)
+            await self._drop_from_open(new.id)
         return revision
 
-    async def _forget(self, id: str) -> None:
+    async def _drop_from_open(self, id: str) -> None:
         await self.check_fence()
         self.landings.pop(id, None)
         await self.store.unlist(self.seat, id)

@@ -101,20 +101,20 @@ class HoldFinder(TrackerReader):
 
         The items are read last, so that the least time passes between that read and the merge.
         """
-        return await self._colleague(landing) or await self.on_items(landing)
+        return await self._hold_for_colleague(landing) or await self.on_items(landing)
 
     async def on_items(self, landing: Landing) -> Hold | None:
         """Return the first hold on a claimed item: an open question, a blocker, or unread news."""
-        for known in (one for one in landing.items if one.claim):
-            item = await self._read(SHOW, Show(key=known.key))
-            if hold := next(_open_on(item, self._seat), None):
+        for landing_item in (one for one in landing.items if one.claim):
+            item = await self._read(SHOW, Show(key=landing_item.key))
+            if hold := next(_holds_on(item, self._seat), None):
                 return hold
-            words = await self.words(known.key, known.read)
-            if await self._unread(words):
+            positions = await self.words(landing_item.key, landing_item.read)
+            if await self._unread(positions):
                 return Hold("unread", f"{self._seat} to read the news on {item.key}")
         return None
 
-    async def _colleague(self, landing: Landing) -> Hold | None:
+    async def _hold_for_colleague(self, landing: Landing) -> Hold | None:
         """Return a hold if a colleague's reply about the work is missing or still unread."""
         channels = await colleagues.unsettled(self._host, landing)
         return Hold("question", f"an answer from {channels[0].target}") if channels else None
@@ -122,11 +122,15 @@ class HoldFinder(TrackerReader):
     async def read_by(self, turn: Turn, item: Item, began: datetime) -> int:
         """Return the position up to which the turn has read the item."""
         events = turn.events if item_of(turn) == item.key else ()
-        woken = [str(one.metadata.get(POSITION, "")) for one in events if one.source == TRACKER]
-        read = max([item.read, *map(start_of, woken)]) or await self.position_at(item.key, began)
-        words = await self.words(item.key, read)
-        unread = await self._unread(words)
-        return max([read, *(one for one in words if not unread or one < unread[0])])
+        notified_positions = [
+            str(one.metadata.get(POSITION, "")) for one in events if one.source == TRACKER
+        ]
+        read = max([item.read, *map(start_of, notified_positions)]) or await self.position_at(
+            item.key, began
+        )
+        positions = await self.words(item.key, read)
+        unread = await self._unread(positions)
+        return max([read, *(one for one in positions if not unread or one < unread[0])])
 
     async def words(self, key: str, after: int) -> list[int]:
         """Return the positions of the later changes that are meant for the agent."""
@@ -142,11 +146,11 @@ class HoldFinder(TrackerReader):
         said = [one for one in changes if one.field == "comment" and one.new not in aside]
         positions = {start_of(one.position) for one in said}
         if any(not one.turn for one in said):
-            positions -= await self._for_the_node(item)
+            positions -= await self._commands_and_courtesy(item)
         edits = {start_of(one.position) for one in changes if one.field in TASK_FIELDS}
         return sorted(positions | edits)
 
-    async def _for_the_node(self, item: Detail) -> set[int]:
+    async def _commands_and_courtesy(self, item: Detail) -> set[int]:
         """Return the positions of the comments that are for the node, and so reach no turn."""
         landings = await LandingStore(self._host.store).of_item(item.id)
         own = [landing for landing in landings if landing.seat == self._seat] or [
@@ -155,12 +159,12 @@ class HoldFinder(TrackerReader):
         judged = [await comments_on(self.reads, landing, item.key) for landing in own]
         return {one.position for posts, _ in judged for one in posts if one.handled != "words"}
 
-    async def _unread(self, words: Sequence[int]) -> list[int]:
+    async def _unread(self, positions: Sequence[int]) -> list[int]:
         """Return those of these positions that no turn was given as a note while it ran."""
-        if not words:
+        if not positions:
             return []
-        notes = await self._host.ledger.worked(self._seat, [*map(note_id, words)])
-        return [position for position in words if note_id(position) not in notes]
+        notes = await self._host.ledger.worked(self._seat, [*map(note_id, positions)])
+        return [position for position in positions if note_id(position) not in notes]
 
 
 def unwanted_goal(item: Eligibility) -> DroppedGoal | None:
@@ -169,7 +173,7 @@ def unwanted_goal(item: Eligibility) -> DroppedGoal | None:
     return goal if goal and read_answer(goal.answer).answer != "yes" else None
 
 
-def _open_on(item: Detail, seat: str) -> Iterator[Hold]:
+def _holds_on(item: Detail, seat: str) -> Iterator[Hold]:
     """Yield a hold for each open question of the seat, for open blockers, and for a plan's yes.
 
     A question stops holding once the one who was asked has commented, in any words. Another person

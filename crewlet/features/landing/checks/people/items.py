@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from crewlet.features.work.tracker.results import Detail
 
 CLOSED: Final = ("done", "dropped")
-TRIES: Final = 5
+MAX_WRITE_TRIES: Final = 5
 """How often a change is tried while others keep changing the same item."""
 
 
@@ -78,7 +78,7 @@ class ItemWriter:
         """
         from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 
-        for _ in range(TRIES):
+        for _ in range(MAX_WRITE_TRIES):
             if (item := await self.own(key)) is None or item.state == state:
                 return
             change = UpdateItem(key=key, state=cast("State", state), if_match=item.version)
@@ -91,7 +91,7 @@ class ItemWriter:
         """Make an open item the seat's again, in `review`. False if it is closed or gone."""
         from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 
-        for _ in range(TRIES):
+        for _ in range(MAX_WRITE_TRIES):
             item = await read_item(self._logs, key)
             if item is None or item.state in CLOSED:
                 return False
@@ -113,11 +113,13 @@ class ItemWriter:
     async def ask(self, key: str, person: str | None, text: str, op_id: str) -> None:
         """Ask a person on the item, and close the node's earlier question, so only one is open."""
         if (item := await self.own(key)) is not None:
-            await self.comment(op_id, key=key, text=text, ask=person, answers=_question(item))
+            await self.comment(
+                op_id, key=key, text=text, ask=person, answers=_nodes_open_question(item)
+            )
 
     async def has_asked(self, key: str) -> bool:
         """Whether the node has an open question on the item."""
-        return (item := await self.own(key)) is not None and _question(item) is not None
+        return (item := await self.own(key)) is not None and _nodes_open_question(item) is not None
 
     async def close_question(self, key: str, text: str, *, only: str = "", but: str = "") -> None:
         """Answer the node's own open question with `text`.
@@ -125,7 +127,7 @@ class ItemWriter:
         It closes `only` a question to that seat, if given, and never one to the seat `but`.
         """
         item = await read_item(self._logs, key, stale=True)
-        if item is not None and (number := _question(item, only, but)):
+        if item is not None and (number := _nodes_open_question(item, only, but)):
             await self.comment("", key=key, text=text, answers=number)
 
     async def comment(self, op_id: str, **fields: Any) -> None:
@@ -147,7 +149,7 @@ class ItemWriter:
             raise StoreUnavailable(f"the broker did not confirm the change of {args.key}")
 
 
-def _question(item: Detail, only: str = "", but: str = "") -> int | None:
+def _nodes_open_question(item: Detail, only: str = "", but: str = "") -> int | None:
     """Return the number of the node's open question, if any. See `close_question` for the rest."""
     own = (one for one in item.questions if one.by == NODE and one.ask != but)
     return next((one.comment for one in own if only in ("", one.ask)), None)

@@ -82,12 +82,12 @@ async def _landings(host: Host, key: str) -> tuple[dict[str, list[Landing]], boo
         unread += (part.key for part in item.children)
         has_more = has_more or item.child_count > len(item.children)
         found = await LandingStore(host.store).of_item(item.id)
-        if own := [landing for landing in found if _counts(landing, item.state)]:
+        if own := [landing for landing in found if _belongs_in_diff(landing, item.state)]:
             by_item[item.key] = own
     return by_item, has_more or bool(unread)
 
 
-def _counts(landing: Landing, state: str) -> bool:
+def _belongs_in_diff(landing: Landing, state: str) -> bool:
     """Whether the branch belongs in the goal's diff. `state` is that of the branch's item.
 
     A merged branch does. An unmerged one does not if its item was dropped, or if a colleague of the
@@ -122,9 +122,9 @@ async def _spans(repository: Repository, landings: Sequence[Landing]) -> list[Sp
     spans = []
     for landing in landings:
         for earlier in landing.merges:
-            spans += await _of_merge(repository, earlier.head, earlier.commit)
+            spans += await _span_of_merge(repository, earlier.head, earlier.commit)
         if landing.merge is not None:
-            on_base = await _of_merge(repository, landing.head, landing.merge.commit)
+            on_base = await _span_of_merge(repository, landing.head, landing.merge.commit)
             spans += on_base or [(landing.work.start, landing.head)]
     unmerged = {landing.head: landing.work.start for landing in landings if landing.merge is None}
     # `--independent` prints those of the commits that are no ancestor of another.
@@ -132,7 +132,7 @@ async def _spans(repository: Repository, landings: Sequence[Landing]) -> list[Sp
     return [*spans, *((start, head) for head, start in unmerged.items() if head in heads)]
 
 
-async def _of_merge(repository: Repository, head: str, commit: str) -> list[Span]:
+async def _span_of_merge(repository: Repository, head: str, commit: str) -> list[Span]:
     """Return the span of what the merge commit of `head` has changed on the base.
 
     The list is empty if `commit` is no such merge commit, as after a squash or a rebase.

@@ -45,11 +45,11 @@ def acts_in(event: Event, seat: str, company: Company) -> list[Act]:
         by = event.value("words_by", str, "")
         return [_act(event, "words", person_named(company, by))] if by else []
     if event.type == types.TASK_ASSIGNED:
-        return _of_task(event, seat, company)
-    return _of_notification(event, seat, company)
+        return _acts_in_task(event, seat, company)
+    return _acts_in_notification(event, seat, company)
 
 
-def _of_task(event: Event, seat: str, company: Company) -> list[Act]:
+def _acts_in_task(event: Event, seat: str, company: Company) -> list[Act]:
     """Return the acts for a task that someone has sent to the seat.
 
     The text and the `sender` of a task can be anything. So `automerge` is taken only from the
@@ -57,37 +57,39 @@ def _of_task(event: Event, seat: str, company: Company) -> list[Act]:
     """
     signer = event.value("signed", Giver, None)
     by = signer.name if signer else person_named(company, event.value("sender", str, ""))
-    read = read_comment(event.value("text", str, ""), own_names(company, seat))
-    is_harmless = schedules.is_task(event) or (read.meaning == "courtesy" and not read.automerge)
+    parsed = read_comment(event.value("text", str, ""), own_names(company, seat))
+    is_harmless = schedules.is_task(event) or (
+        parsed.meaning == "courtesy" and not parsed.automerge
+    )
     acts = [] if is_harmless else [_act(event, "words", by or "a sender")]
     if signer and event.value("automerge", bool, False):
         acts.append(Act(effect="automerge", by=by, at=event.timestamp, giver=signer))
     return acts
 
 
-def _of_notification(event: Event, seat: str, company: Company) -> list[Act]:
+def _acts_in_notification(event: Event, seat: str, company: Company) -> list[Act]:
     """Return the acts for a message from a vendor, such as a post in a chat.
 
     Only an approver can give a yes. From any other person, `crewlet approve` (a "go-ahead") and
     `crewlet automerge` count as words.
     """
     act = act_of(event, company)
-    found = event.value("notification", Notification, None)
-    if act is None or found is None or act.agent or act.is_bot:
+    notification = event.value("notification", Notification, None)
+    if act is None or notification is None or act.agent or act.is_bot:
         return []
-    if is_harmless(found.event_type):
+    if is_harmless(notification.event_type):
         return []
     names = own_names_in(event, act.said, company, seat)
-    read = read_comment(act.said, names)
+    parsed = read_comment(act.said, names)
     by = act.person or GUEST
     acts = []
     is_approver = act.person in company.approvers_of(seat)
-    if read.meaning == "go-ahead" and is_approver:
+    if parsed.meaning == "go-ahead" and is_approver:
         acts.append(_act(event, "yes", by))
-    elif read.meaning != "courtesy" or (read.automerge and not is_approver):
-        acts.append(_act(event, "no" if read.meaning == "no" else "words", by))
+    elif parsed.meaning != "courtesy" or (parsed.automerge and not is_approver):
+        acts.append(_act(event, "no" if parsed.meaning == "no" else "words", by))
     # Whether this person may approve the work is checked later, before each merge.
-    if read.automerge and act.person and not hides_other_mention(event, names):
+    if parsed.automerge and act.person and not hides_other_mention(event, names):
         acts.append(Act(effect="automerge", by=by, at=event.timestamp, giver=Giver(by)))
     return acts
 
@@ -99,7 +101,7 @@ def _act(event: Event, effect: Effect, by: str) -> Act:
 
 def text_of(event: Event) -> str:
     """Return the text to quote for the event, or a name like "(issue.edited)" if it has none."""
-    if found := event.value("notification", Notification, None):
-        return found.body or f"({found.event_type})"
+    if notification := event.value("notification", Notification, None):
+        return notification.body or f"({notification.event_type})"
     field = "words" if event.type in ENDS else "text"
     return event.value("note" if event.type == types.AGENT_TURN_STEERED else field, str, "")

@@ -59,7 +59,7 @@ from crewlet.turns.inquiries.rules import reply_id, request_id
 from crewlet.turns.notes.inbox import is_told, outcome_event_id
 from crewlet.turns.pending import PendingTurn
 
-AGAIN_S: Final = 2.0
+DEFER_S: Final = 2.0
 """How long messages are deferred if their acts cannot be stored."""
 
 
@@ -142,7 +142,7 @@ class Recorder:
         except UnreadableRow:
             return None  # before a merge, the damaged row makes the node ask a person
         except StoreUnavailable as error:
-            return Defer(f"a person's words could not be recorded: {error}", AGAIN_S)
+            return Defer(f"a person's words could not be recorded: {error}", DEFER_S)
         return None
 
     async def _store_or_remember(

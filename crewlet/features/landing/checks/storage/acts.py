@@ -4,9 +4,6 @@ The node reads them before a merge, to find objections that the tracker's histor
 such as a chat message. They hold names and times but no text, so they can stay when a conversation
 is erased.
 
-The node reads them before a merge, to find objections outside the work's own item. They hold names
-and times but no text, so they can stay when a conversation is erased.
-
 Each item and each of a seat's conversations has its own `ActLog`. A task that has no conversation
 counts as one.
 """

@@ -23,7 +23,7 @@ from crewlet.features.landing.checks.machine.undo import Span, Target
 KEPT: Final = timedelta(seconds=MERGES.age_s or 0)
 """How long the log of merges is kept, and so is a landing that nothing needs any more."""
 
-_BRIEF: Final = replace(LANDINGS, age_s=MERGES.age_s)
+_EXPIRING: Final = replace(LANDINGS, age_s=MERGES.age_s)
 
 
 class UnmergedEntry(Struct, frozen=True):
@@ -64,16 +64,16 @@ BY_ITEM: Final = StoreTable(
 )
 """The index by item. Each entry is a copy of the landing, for when the branch leaves that item."""
 
-UNMERGED: Final = StoreTable(_BRIEF, "unmerged.{handle}.{id}", UnmergedEntry, erasure="no_text")
+UNMERGED: Final = StoreTable(_EXPIRING, "unmerged.{handle}.{id}", UnmergedEntry, erasure="no_text")
 """Lists passed work that no item looks after."""
 
-HELP: Final = StoreTable(_BRIEF, "help.{name}.{id}", FLAG, erasure="no_text")
+HELP: Final = StoreTable(_EXPIRING, "help.{name}.{id}", FLAG, erasure="no_text")
 """Lists work that a colleague has asked for on an item."""
 
 MERGED: Final = StoreTable(MERGES, "merged.{day}.{id}.{head}", Landing, erasure="redact")
 """The log of merges, by day: each landing as it was at its merge, without commits and files."""
 
-UNDONE: Final = StoreTable(_BRIEF, "undone.{item}.{commit}", UndoneMerge, erasure="no_text")
+UNDONE: Final = StoreTable(_EXPIRING, "undone.{item}.{commit}", UndoneMerge, erasure="no_text")
 """Lists undone merges until their item merges again, so that other work cannot bring them back."""
 
 

@@ -10,12 +10,12 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.verdict import NOT_CHECKED, Finding
 
 
-def whole(landing: Landing, found: Finding, pushed: str) -> str:
+def full_report(landing: Landing, check_result: Finding, pushed: str) -> str:
     """Return all the lines, for a person who sees only the answer, as in a terminal."""
-    return _lines(found.text, pushed, _next_step(landing))
+    return _lines(check_result.text, pushed, _next_step(landing))
 
 
-def short(landing: Landing, found: Finding, pushed: str) -> str:
+def short_report(landing: Landing, check_result: Finding, pushed: str) -> str:
     """Return a shorter form for a comment on the item, or '' if the whole form is needed there.
 
     It is enough when the node also posts a request to merge or a question about the failure, which
@@ -23,13 +23,13 @@ def short(landing: Landing, found: Finding, pushed: str) -> str:
     otherwise. It still names the commit, because a goal's lead is given only the answers about a
     part's last commit.
     """
-    if landing.state == "waiting" and found.reported == "passed":
-        return f"Check passed on {found.head[:7]}."
-    if landing.state == "waiting" and found.reported == NOT_CHECKED:
-        return f"Not checked: no test ran on {found.head[:7]}."
+    if landing.state == "waiting" and check_result.reported == "passed":
+        return f"Check passed on {check_result.head[:7]}."
+    if landing.state == "waiting" and check_result.reported == NOT_CHECKED:
+        return f"Not checked: no test ran on {check_result.head[:7]}."
     is_left_to_person = landing.state == "failed" and landing.mender == "person"
-    if is_left_to_person and found.verdict == "failed":
-        return _lines(f"{CHECK_FAILED} on {found.head[:7]}.", pushed, _next_step(landing))
+    if is_left_to_person and check_result.verdict == "failed":
+        return _lines(f"{CHECK_FAILED} on {check_result.head[:7]}.", pushed, _next_step(landing))
     return ""
 
 

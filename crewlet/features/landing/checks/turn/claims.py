@@ -47,12 +47,12 @@ class ClaimGate(StateGate):
         self._host = host
 
     def check_new(self, assignee: str, state: str) -> None:
-        if state in FINISHED and assignee in _checked(self._host.company()):
-            raise _unchecked("an item", state, assignee, "file it as todo or doing")
+        if state in FINISHED and assignee in _checked_workspaces(self._host.company()):
+            raise _refusal("an item", state, assignee, "file it as todo or doing")
 
     async def is_claim(self, turn: Turn, key: str, state: str) -> bool:
         company = self._host.company()
-        if state not in FINISHED or not (checked := _checked(company)):
+        if state not in FINISHED or not (checked := _checked_workspaces(company)):
             return False
         item = await read_item(self._host.state_logs, key)
         if item is None:
@@ -65,7 +65,7 @@ class ClaimGate(StateGate):
             return False
         work = [one for one in await work_of(self._host, item) if one.is_unmerged]
         if state == "done" and item.assignee == handle and self._host.is_agent_or_program(handle):
-            work = await self._without_settled(item, handle, work)
+            work = await self._without_merged_by_hand(item, handle, work)
             _refuse_over_colleagues(item.key, handle, work)
         is_own = handle in checked and is_work_of(item, handle)
         if is_own and not self._is_elsewhere(turn, item, work):
@@ -74,10 +74,12 @@ class ClaimGate(StateGate):
         for author in _authors(item, work, company):
             if author in checked and (item.state != "review" or checked[author].merges):
                 way = "reopen it first" if item.state in CLOSED else "comment on it instead"
-                raise _unchecked(item.key, state, author, way)
+                raise _refusal(item.key, state, author, way)
         return False
 
-    async def _without_settled(self, item: Detail, handle: str, work: list[Work]) -> list[Work]:
+    async def _without_merged_by_hand(
+        self, item: Detail, handle: str, work: list[Work]
+    ) -> list[Work]:
         """Leave out the colleagues' branches that a person has merged or deleted with git."""
         theirs = [one.branch for one in work if _is_colleagues(one, handle)]
         for landing in await LandingStore(self._host.store).of_item(item.id) if theirs else ():
@@ -89,7 +91,7 @@ class ClaimGate(StateGate):
         """Note the agent's move on each of its branches for the item, not only on this turn's."""
         handle = turn.seat.handle
         controllers = self._host.find(LandingControllers)
-        if controllers is None or handle not in _checked(self._host.company()):
+        if controllers is None or handle not in _checked_workspaces(self._host.company()):
             return
         controller = controllers.of(handle, fence_of(turn))
         item = await read_item(self._host.state_logs, key, stale=True)
@@ -127,7 +129,7 @@ class ClaimGate(StateGate):
         return any(workspace is None or one.branch != workspace.branch for one in work)
 
     async def claim(self, turn: Turn, key: str, state: str | None) -> str:
-        if (spec := _checked(self._host.company()).get(turn.seat.handle)) is None:
+        if (spec := _checked_workspaces(self._host.company()).get(turn.seat.handle)) is None:
             return ""
         await note_claim(self._host, turn, key, state)
         if state is None:
@@ -148,7 +150,7 @@ def turn_key_of(log: ConversationLog) -> str:
 async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> None:
     """Keep a claim for the turn's next answer, or with None take it back."""
     # Imported here, so that loading this module does not load the tracker.
-    from crewlet.features.landing.checks.turn.reading import heard_by
+    from crewlet.features.landing.checks.turn.reading import reading_progress
 
     log = (await agent_session(turn)).log
     note = CheckNote.of(log)
@@ -159,13 +161,13 @@ async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> Non
         note.taken_back.add(key)
     else:
         note.claims[key] = state
-        note.heard[key] = await heard_by(host, turn, log, key)
+        note.heard[key] = await reading_progress(host, turn, log, key)
         note.taken_back.discard(NO_ITEM)
         note.is_answered = False
     await log.write(note.row())
 
 
-def _checked(company: Company) -> Mapping[str, WorkspaceSpec]:
+def _checked_workspaces(company: Company) -> Mapping[str, WorkspaceSpec]:
     """Return the workspaces of the seats whose work is checked, by handle."""
     specs = company.workspaces.items()
     return {handle: one for handle, one in specs if one.check and has_checkout(company, handle)}
@@ -219,7 +221,7 @@ def _refuse_over_colleagues(key: str, handle: str, work: Sequence[Work]) -> None
             raise Rejected("unchecked", f"{why}; {way}")
 
 
-def _unchecked(name: str, state: str, author: str, way: str) -> Rejected:
+def _refusal(name: str, state: str, author: str, way: str) -> Rejected:
     """Return the refusal of a state that only a check may set. `way` says what to do instead."""
     rule = f"{name} becomes {state} only through the check of {author}'s work on it"
     return Rejected("unchecked", f"{rule}; {way}")

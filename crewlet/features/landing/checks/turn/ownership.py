@@ -19,7 +19,7 @@ from crewlet.features.work.tracker.results import Detail
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import Turn
 
-HAND_OVER_S: Final = 120.0
+MAX_WAIT_FOR_FORMER_S: Final = 120.0
 """How long a new assignee waits for the former one's turn on this node, which may still push."""
 
 POLL_S: Final = 0.2
@@ -46,10 +46,10 @@ class BranchChooser:
         Only the assignee takes a branch over, so a colleague gets its own.
         """
         landings = await self._landings()
-        if former := self._handed_over(landings):
+        if former := self._of_former_assignees(landings):
             await self._wait_for({landing.seat for landing in former})
             landings = await self._landings()
-            former = await self._pushed(self._handed_over(landings))
+            former = await self._existing_in_git(self._of_former_assignees(landings))
         own = [landing for landing in landings if landing.seat == self._seat]
         if not own and not former:
             return await self._new_name()
@@ -68,7 +68,7 @@ class BranchChooser:
         landings = await self._controller.store.of_item(self._item.id)
         return [one for one in landings if one.has_pull or one.made_for == self._item.id]
 
-    def _handed_over(self, landings: list[Landing]) -> list[Landing]:
+    def _of_former_assignees(self, landings: list[Landing]) -> list[Landing]:
         """Return the branches of former assignees that this seat may take over."""
         if self._item.assignee != self._seat:
             return []
@@ -82,16 +82,16 @@ class BranchChooser:
         ]
 
     async def _wait_for(self, seats: set[str]) -> None:
-        """Wait until none of these seats has a turn on the item here, or for HAND_OVER_S."""
+        """Wait until none of these seats has a turn on the item here, or until the time is up."""
         turns = self._controller.host.turns
-        for _ in range(int(HAND_OVER_S / POLL_S)):
+        for _ in range(int(MAX_WAIT_FOR_FORMER_S / POLL_S)):
             running = {turn.conversation for seat in seats for turn in turns.all_of(seat)}
             if self._conversation not in running:
                 return
             await asyncio.sleep(POLL_S)
             self._turn.checkpoint()
 
-    async def _pushed(self, landings: list[Landing]) -> list[Landing]:
+    async def _existing_in_git(self, landings: list[Landing]) -> list[Landing]:
         """Keep the landings whose branch exists. Ask git, as they lag until a turn ends."""
         repository = await self._workspaces.repository(self._spec)
         existing = await repository.existing([landing.branch for landing in landings])

@@ -21,7 +21,7 @@ from crewlet.turns.context import confirm
 from crewlet.turns.contract.turn import Turn
 
 
-def began(log: ConversationLog) -> datetime:
+def turn_start(log: ConversationLog) -> datetime:
     assert log.state.start is not None
     return log.state.start.at
 
@@ -31,10 +31,14 @@ async def item_for(host: Host, turn: Turn, log: ConversationLog, key: str) -> tu
     if not key or (item := await read_item(host.state_logs, key, stale=True)) is None:
         return ()
     holds = HoldFinder(host, turn.seat.handle, exact=False)
-    return (Item(key, item.id, read=await holds.read_by(turn, Item(key, item.id), began(log))),)
+    return (
+        Item(key, item.id, read=await holds.read_by(turn, Item(key, item.id), turn_start(log))),
+    )
 
 
-async def heard_by(host: Host, turn: Turn, log: ConversationLog, key: str) -> tuple[int, ...]:
+async def reading_progress(
+    host: Host, turn: Turn, log: ConversationLog, key: str
+) -> tuple[int, ...]:
     """Return a value that changes whenever the turn gets a message or reads a new comment.
 
     A claim lapses if this has changed since it was made. The node's reminder to push counts as a
@@ -58,9 +62,9 @@ async def note_reading(controller: LandingController, turn: Turn, log: Conversat
                 # read, they are no longer found.
                 await take_moves(controller, landing)
         for item in (one for one in landing.items if one.key == item_of(turn)):
-            read = await holds.read_by(turn, item, began(log))
+            read = await holds.read_by(turn, item, turn_start(log))
             if read > item.read:
-                words = await holds.words(item.key, item.read)
-                had_words = any(one <= read for one in words)
+                positions = await holds.words(item.key, item.read)
+                had_news = any(one <= read for one in positions)
                 with suppress(Stale):  # a new assignee has taken the landing
-                    await controller.apply(landing, Read(item.key, read, had_words))
+                    await controller.apply(landing, Read(item.key, read, had_news))

@@ -39,7 +39,7 @@ from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.landing.checks.recording.recorder import consent_at_start
 from crewlet.features.landing.checks.turn import beside_answer
 from crewlet.features.landing.checks.turn.claims import can_mend, turn_key_of
-from crewlet.features.landing.checks.turn.reading import began, heard_by, item_for
+from crewlet.features.landing.checks.turn.reading import item_for, reading_progress, turn_start
 from crewlet.features.work.tracker.lookup import item_of
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import confirm, node_context
@@ -108,7 +108,7 @@ class AnswerReview:
         if landing.is_stopped():
             # `automerge` may have come during the turn, and lets a claim count.
             self._automerge = (await read_consent(self._host, landing, exact=False)).automerge
-        await self._merger.apply(await self._answered(tips))
+        await self._merger.apply(await self._describe_answer(tips))
         self._note.is_answered = True
         found = await self._without_check(tips, branch.unpushed and branch.unpushed_and_why)
         earlier = self._earlier_verdict()
@@ -152,7 +152,7 @@ class AnswerReview:
         await self._log.stage(note.row())
         return f"{sentences.NOT_POSTED} {loss} {CLAIM_AFTER_LOSS}"
 
-    async def _answered(self, tips: Tips) -> inputs.Answered:
+    async def _describe_answer(self, tips: Tips) -> inputs.Answered:
         """Describe this answer for the merge rules: its items, its claim and its origin."""
         turn = self._turn
         log = self._log
@@ -167,7 +167,7 @@ class AnswerReview:
             origin=origin_of_request(turn, company, self._host.node_id, self._controller.fence),
             conversation=conversation_of(turn),
             step=self._turn_key,
-            began=began(log),
+            began=turn_start(log),
             is_trusted=log.state.insiders,
             posts=posts_answer(company, turn),
             sent_back=self._note.sent_back,
@@ -194,7 +194,7 @@ class AnswerReview:
         """
         consent = consent_at_start(self._host, self._turn)
         times = (*(one.at for one in consent.instructions), consent.given_at or NEVER)
-        told = (at for at in times if self._can_mend and at <= began(self._log))
+        told = (at for at in times if self._can_mend and at <= turn_start(self._log))
         return max(told, default=NEVER)
 
     async def _claim(self) -> inputs.Claiming:
@@ -207,7 +207,7 @@ class AnswerReview:
         if taken_back - note.claims.keys():  # and not claimed again
             return "lapsed"
         for key, heard in note.heard.items():  # has the turn had news since it made the claim?
-            if heard != await heard_by(self._host, self._turn, self._log, key):
+            if heard != await reading_progress(self._host, self._turn, self._log, key):
                 return "lapsed"
         if note.claims:
             return "kept" if note.is_answered else "new"
@@ -237,9 +237,13 @@ class AnswerReview:
             is_included = head and await repository.contains(tips.head, head)
             if is_included and not await repository.contains(tips.base, head):
                 return f"It contains the unmerged work of {blocker.key}, so a person decides."
-        return await self._left_behind(tips) if self._landing.made_for else await self._split_off()
+        return (
+            await self._doubt_about_former_assignee(tips)
+            if self._landing.made_for
+            else await self._doubt_about_split_task()
+        )
 
-    async def _split_off(self) -> str:
+    async def _doubt_about_split_task(self) -> str:
         """Return a reason to ask a person if another branch has a part of this task's work, or ''.
 
         That happens to a handler without a model, which gets a new branch for each colleague's
@@ -257,7 +261,7 @@ class AnswerReview:
         parts = [one.branch for one in others if one.source.conversation in names]
         return sentences.lacks_work_on(parts[0]) if parts else ""
 
-    async def _left_behind(self, tips: Tips) -> str:
+    async def _doubt_about_former_assignee(self, tips: Tips) -> str:
         """Return a reason to ask a person if a former assignee's work is missing here, or ''.
 
         On another node, the former assignee may have pushed only after the item was handed over.
@@ -327,14 +331,14 @@ class AnswerReview:
             return earlier
         return None
 
-    async def _after_failure(self, found: Finding, told: Finding | None) -> str:
+    async def _after_failure(self, found: Finding, last_shown: Finding | None) -> str:
         """Return the failure as a message for the agent, or '' if it does not go back.
 
-        `told` is the last verdict that the agent was shown.
+        `last_shown` is the last verdict that the agent was shown.
         """
         note = self._note
         limit = self._merger.runner.spec.check_retries
-        if self._can_mend and retries.goes_back(found, told, note, limit):
+        if self._can_mend and retries.goes_back(found, last_shown, note, limit):
             await self._merger.apply(inputs.Failed(found, "agent", in_turn=True))
             if retries.is_new_conflict(found, note):
                 note.conflicts.append(found.base)
@@ -346,7 +350,7 @@ class AnswerReview:
             )
             merge = self._merger.runner.spec.merge
             return sentences.with_claim_rule(text, self._landing, merge, self._automerge)
-        if retries.needs_second_try(found, told):
+        if retries.needs_second_try(found, last_shown):
             found = await self._merger.attempt(await self._merger.on_current_base(), found)
         if found.verdict == "failed":
             mender = retries.mender_of(found, rechecks=0)
@@ -363,8 +367,10 @@ class AnswerReview:
         state.verdict = found.reported
         kind, _, key = landing.source.origin.conversation_identity.partition(":")
         is_on_item = kind == TRACKER and key in landing.keys
-        state.short_work = beside_answer.short(landing, found, state.work) if is_on_item else ""
-        state.work = beside_answer.whole(landing, found, state.work)
+        state.short_work = (
+            beside_answer.short_report(landing, found, state.work) if is_on_item else ""
+        )
+        state.work = beside_answer.full_report(landing, found, state.work)
         return ""
 
     async def _stage_note(self) -> None:

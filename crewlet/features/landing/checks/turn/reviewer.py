@@ -65,7 +65,7 @@ async def _reviewed_landing(host: Host, handle: str, key: str) -> Landing | None
     return None
 
 
-async def told(host: Host, turn: Turn) -> FeatureBriefing:
+async def briefing(host: Host, turn: Turn) -> FeatureBriefing:
     """Return the briefing of a reviewer's turn: its instructions, the answer and the diff."""
     landing = await _reviewed_landing(host, turn.seat.handle, item_of(turn))
     if (
@@ -102,45 +102,45 @@ async def told(host: Host, turn: Turn) -> FeatureBriefing:
 # -- its verdict -----------------------------------------------------------------------
 
 
-async def verdict_on(host: Host, landing: Landing, asked: AgentReview) -> AgentReview | None:
+async def verdict_on(host: Host, landing: Landing, review: AgentReview) -> AgentReview | None:
     """Return the review with its verdict, or None while the reviewer may still give one.
 
     An overdue review gets the verdict `none`. An exact read of the tracker is costly, so it only
     confirms what a cheap one has found.
     """
-    known = await TrackerReader(host, exact=False).item(asked.key)
-    is_overdue = await _is_overdue(host, landing, asked.reviewer)
-    if verdict_in(known.comments, asked) is None and not is_overdue:
+    known = await TrackerReader(host, exact=False).item(review.key)
+    is_overdue = await _is_overdue(host, landing, review.reviewer)
+    if verdict_in(known.comments, review) is None and not is_overdue:
         return None
-    item = await TrackerReader(host, exact=True).item(asked.key)
-    given = verdict_in(item.comments, asked)
-    return replace(asked, verdict="none") if given is None and is_overdue else given
+    item = await TrackerReader(host, exact=True).item(review.key)
+    given = verdict_in(item.comments, review)
+    return replace(review, verdict="none") if given is None and is_overdue else given
 
 
-def verdict_in(comments: Sequence[CommentView], asked: AgentReview) -> AgentReview | None:
+def verdict_in(comments: Sequence[CommentView], review: AgentReview) -> AgentReview | None:
     """Return the review with the verdict in these comments, or None if it is not answered.
 
     If a person answers in their own words, anything but a plain yes counts as a no.
     """
-    if (question := _question(asked, comments)) is None or not question.answered_in:
+    if (question := _question(review, comments)) is None or not question.answered_in:
         return None
     replies = reviews.replies_to(question, comments)
     (answer,) = [one for one in replies if one.number == question.answered_in]
     # The node has closed the question, or another agent than the reviewer has answered it.
-    if answer.by == NODE or (answer.turn and answer.by != asked.reviewer):
-        return replace(asked, verdict="none")
+    if answer.by == NODE or (answer.turn and answer.by != review.reviewer):
+        return replace(review, verdict="none")
     is_yes = answer.choice == question.options[0]
     if not answer.choice and not answer.turn:
         is_yes = read_answer(answer.text).answer == "yes"
     own = (one for one in replies if one.by == answer.by and one.number <= answer.number)
     reason = cut("\n\n".join(one.text for one in own), sentences.REASON_CHARS)
-    return replace(asked, verdict="yes" if is_yes else "no", by=answer.by, reason=reason)
+    return replace(review, verdict="yes" if is_yes else "no", by=answer.by, reason=reason)
 
 
 def _question(opinion: AgentReview, comments: Sequence[CommentView]) -> CommentView | None:
     """Return the latest comment that asks for a review of this opinion's commit."""
-    asked = (one for one in reversed(comments) if reviews.is_review(one))
-    return next((one for one in asked if one.options == reviews.options_for(opinion.commit)), None)
+    review = (one for one in reversed(comments) if reviews.is_review(one))
+    return next((one for one in review if one.options == reviews.options_for(opinion.commit)), None)
 
 
 async def _is_overdue(host: Host, landing: Landing, reviewer: str) -> bool:
@@ -179,9 +179,9 @@ def _why_needless(item: Detail, seat: str, number: str, only_follows: bool) -> s
     """Return why the notification of the comment `number` needs no turn of `seat`, or ''."""
     if number in reviews.for_the_node(item.comments):
         return "the node acts on a review, and wakes the author after a no"
-    asked = [one for one in item.comments if reviews.is_review(one) and one.ask == seat]
-    if any(str(one.number) == number and one.answered_in for one in asked):
+    review = [one for one in item.comments if reviews.is_review(one) and one.ask == seat]
+    if any(str(one.number) == number and one.answered_in for one in review):
         return "the review is over"
-    if asked and only_follows and item.assignee != seat:
+    if review and only_follows and item.assignee != seat:
         return "a reviewer is woken only when it is addressed"
     return ""

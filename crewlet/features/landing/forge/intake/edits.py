@@ -56,11 +56,11 @@ class EditFinder:
         await context.host.disabled.confirm()
         if await context.people.access_of(author_of(issue)) != "writer":
             return
-        wording = issues.digest_of_issue(issue)
-        if link.wording not in ("", wording):  # with '', no earlier text is known to compare
-            edit = self._edit(wording, author_of(issue), seconds(issue, "updated_at"))
-            await self._tell(edit, issues.edit_of(issue), is_writers=True)
-        await context.links.change(self._item.id, lambda link: replace(link, wording=wording))
+        digest = issues.digest_of_issue(issue)
+        if link.wording not in ("", digest):  # with '', no earlier text is known to compare
+            edit = self._edit(digest, author_of(issue), seconds(issue, "updated_at"))
+            await self._copy_edit(edit, issues.edit_of(issue), is_writers=True)
+        await context.links.change(self._item.id, lambda link: replace(link, wording=digest))
 
     async def _take_description(self, known: PostDigest) -> None:
         """Copy the pull request's new description, unless only apps have edited it."""
@@ -81,9 +81,11 @@ class EditFinder:
                 edit = self._edit(new.digest, login, at)
                 if login == UNNAMED or not is_writers:  # no review can take such a note back
                     hidden = "" if is_writers else text
-                    await self._tell(edit, text.partition("\n")[0], is_writers=False, hidden=hidden)
+                    await self._copy_edit(
+                        edit, text.partition("\n")[0], is_writers=False, hidden=hidden
+                    )
                 if is_writers:
-                    await self._tell(edit, text, is_writers=True)
+                    await self._copy_edit(edit, text, is_writers=True)
         await context.links.change(self._item.id, lambda link: replace(link, description=new))
 
     async def _only_writers_can_edit(self, pull: Payload) -> bool:
@@ -96,11 +98,13 @@ class EditFinder:
         """Note each yes in a comment that no longer stands as it was written."""
         context, number = self._context, self._thread.number
         link = await context.links.of_item(self._item.id)
-        lost = _lost([one for one in link.yeses if one.number == number], self._thread.history)
+        lost = _edited_or_deleted(
+            [one for one in link.yeses if one.number == number], self._thread.history
+        )
         if not lost:
             return
         # Another reader may have copied the yes after this thread was read.
-        lost = _lost(lost, await context.history(number))
+        lost = _edited_or_deleted(lost, await context.history(number))
         for yes in lost:
             act = Act(
                 effect="words",
@@ -120,7 +124,9 @@ class EditFinder:
         payload = {"action": "edited", "issue": {"number": number}, "sender": {"login": login}}
         return Delivery(f"{self._item.id}-{number}-{login}-{name}", at, ENTRY, payload)
 
-    async def _tell(self, edit: Delivery, text: str, *, is_writers: bool, hidden: str = "") -> None:
+    async def _copy_edit(
+        self, edit: Delivery, text: str, *, is_writers: bool, hidden: str = ""
+    ) -> None:
         copying = await self._context.copying(edit, self._item)
         with suppress(Rejected):  # the item was purged
             await copying.of_act(
@@ -128,6 +134,6 @@ class EditFinder:
             )
 
 
-def _lost(yeses: list[WrittenYes], history: list[Delivery]) -> list[WrittenYes]:
+def _edited_or_deleted(yeses: list[WrittenYes], history: list[Delivery]) -> list[WrittenYes]:
     standing = {(id, one.digest) for id, one in digests_of(history).items()} if yeses else set()
     return [one for one in yeses if (one.post, one.digest) not in standing]

@@ -132,12 +132,12 @@ class Intake:
         if items:
             log.warning("forge_cursor_missing", repo=self._address.name, reads_from=str(start))
         await self._forge.repository()  # any response tells the client the forge's time
-        await self._context.poller.begin(start, self._openings(items))
+        await self._context.poller.begin(start, self._opened_at_by_thread(items))
 
     async def _open_threads(self) -> dict[int, float]:
-        return self._openings(await self._items())
+        return self._opened_at_by_thread(await self._items())
 
-    def _openings(self, items: dict[int, Detail]) -> dict[int, float]:
+    def _opened_at_by_thread(self, items: dict[int, Detail]) -> dict[int, float]:
         """Return when each open item was last opened, by the number of its thread."""
         ages = self._context.ages
         return {n: ages.opened(item) for n, item in items.items() if item.state in OPEN_STATES}
@@ -187,24 +187,26 @@ class Intake:
 
     async def _take_posts(self, thread: Thread, history: Sequence[Delivery]) -> str:
         """Copy the new posts of `history` to the item. Return why one could not be, or ''."""
-        written = await self._context.posts_in(history)
-        item = await self._context.item_of(thread.number) if written else None
+        all_posts = await self._context.posts_in(history)
+        item = await self._context.item_of(thread.number) if all_posts else None
         refusal = ""
-        if len(posts.digests_of(written)) > posts.MAX_POSTS:
+        if len(posts.digests_of(all_posts)) > posts.MAX_POSTS:
             refusal = f"it has over {posts.MAX_POSTS:,} posts" if _is_open(item) else ""
         elif item is not None and _is_open(item):
-            refusal = await self._copy_unread(thread, written, item)
-        for one in written:
+            refusal = await self._copy_unread(thread, all_posts, item)
+        for one in all_posts:
             if thread.is_news(one) and not _is_open(item):  # a copy names the other items itself
                 text = issues.all_words_of(posts.post_of(one))
                 await self._context.record(one, keys_of(text, self._context.company))
             thread.mark_done(one)
         return refusal
 
-    async def _copy_unread(self, thread: Thread, written: Sequence[Delivery], item: Detail) -> str:
+    async def _copy_unread(
+        self, thread: Thread, all_posts: Sequence[Delivery], item: Detail
+    ) -> str:
         """Copy each post that is new or edited to the item. Return why one was refused, or ''.
 
-        The stored digests record which text of each post was copied. `taken`
+        The stored digests record which text of each post was copied. `new_digests`
         has the new ones that are not saved yet.
         """
         link = await self._links.of_item(item.id)
@@ -212,29 +214,29 @@ class Intake:
         quoted = link.quoted
         if quoted and has_quoted(await self._context.tracker.changes_after(item, quoted.after)):
             await self._links.settle_quoted(self._address, item.id, quoted)
-        taken: PostDigests = {}
+        new_digests: PostDigests = {}
         if (known := await self._links.digests(self._address, thread.number)) is None:
-            known = _known_by_time(thread, written, link, self._context.ages.filed(item))
-            taken |= known
+            known = _known_by_time(thread, all_posts, link, self._context.ages.filed(item))
+            new_digests |= known
         refusal = ""
         try:
-            for one in posts.unread(written, known, self._context.ages.on_forge):
+            for one in posts.unread(all_posts, known, self._context.ages.on_forge):
                 if (current := await self._context.item_of(thread.number)) is None:
                     break
                 if not _is_open(current):
                     break
                 try:
                     await self._copy(thread, one.post, current)
-                    taken |= one.digests
+                    new_digests |= one.digests
                 except (Rejected, ValueError) as error:  # it would hold up all later events
                     refusal = f"the tracker refuses a post of `{sender_of(one.post)}`: {error}"
                 # Each save rewrites all digests, so a long thread saves less often.
-                if taken and len(taken) * ENTRIES_PER_SAVE >= len(written):
-                    await self._links.add_digests(self._address, thread.number, taken)
-                    taken = {}
+                if new_digests and len(new_digests) * ENTRIES_PER_SAVE >= len(all_posts):
+                    await self._links.add_digests(self._address, thread.number, new_digests)
+                    new_digests = {}
         finally:
-            if taken:
-                await self._links.add_digests(self._address, thread.number, taken)
+            if new_digests:
+                await self._links.add_digests(self._address, thread.number, new_digests)
         return refusal
 
     async def _copy(self, thread: Thread, post: Delivery, item: Detail) -> None:
@@ -250,7 +252,7 @@ class Intake:
             )
             await copying.of_writer(context.op_id(post), timing)
         else:
-            await self._links.change(item.id, lambda link: _counting(link, post))
+            await self._links.change(item.id, lambda link: _with_omitted(link, post))
 
     async def _take_acts(self, thread: Thread, item: Detail) -> None:
         """Copy new acts without a text, such as labels, to the item.
@@ -280,8 +282,8 @@ class Intake:
                     await copying.of_act(
                         text, context.op_id(one), is_writers=is_writers, hidden=whole
                     )
-            taken = {one.id: PostDigest("", one.at)}
-            await self._links.add_digests(self._address, thread.number, taken)
+            new_digests = {one.id: PostDigest("", one.at)}
+            await self._links.add_digests(self._address, thread.number, new_digests)
 
     def _seat_for(self, change: Payload) -> str:
         context = self._context
@@ -289,7 +291,7 @@ class Intake:
 
 
 def _known_by_time(
-    thread: Thread, written: Sequence[Delivery], link: ForgeLink, filed_at: float
+    thread: Thread, all_posts: Sequence[Delivery], link: ForgeLink, filed_at: float
 ) -> PostDigests:
     """Work out which posts an item already has, for a thread without stored digests.
 
@@ -297,7 +299,7 @@ def _known_by_time(
     """
     copied = {one.at.timestamp() for one in link.copies}
     until = filed_at + AT_ONCE_S if thread.number == link.issue else 0
-    old = (one for one in written if not thread.is_news(one))
+    old = (one for one in all_posts if not thread.is_news(one))
     return posts.digests_of(one for one in old if one.at in copied or one.at <= until)
 
 
@@ -305,7 +307,7 @@ def _is_open(item: Detail | None) -> bool:
     return item is not None and item.state in OPEN_STATES
 
 
-def _counting(link: ForgeLink, one: Delivery) -> ForgeLink:
+def _with_omitted(link: ForgeLink, one: Delivery) -> ForgeLink:
     """Note a stranger's post as omitted, so that the status comment can count it."""
     id = one.id.partition(EDITED_AT)[0]
     return replace(link, omitted=tuple(dict.fromkeys([*link.omitted, id]))[:MAX_COUNTED])

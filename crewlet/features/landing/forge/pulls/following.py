@@ -25,7 +25,7 @@ from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 
-STEPS: Final = 5
+MAX_STEPS: Final = 5
 """The most rounds of reading and acting in one visit. The base may move during each check."""
 
 REASON_CHARS: Final = 300
@@ -42,7 +42,7 @@ class OpenPullDriver:
     async def run(self) -> None:
         """Read the pull request and do the due step, until nothing is due or nothing changes."""
         await close_duplicates(self._visit)
-        for _ in range(STEPS):
+        for _ in range(MAX_STEPS):
             due = await self._read()
             before = self._visit.landing
             if due in ("check", "merge") and await queueing.is_overtaken(self._visit):

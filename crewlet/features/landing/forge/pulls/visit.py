@@ -36,8 +36,8 @@ class Visit:
     def is_in_turn(self) -> bool:
         return is_in_turn(self.controller, self.landing)
 
-    async def apply(self, given: Input | None = None) -> None:
-        self.landing = await self.controller.apply(self.landing, given)
+    async def apply(self, input: Input | None = None) -> None:
+        self.landing = await self.controller.apply(self.landing, input)
 
     async def subjects(self, *, exact: bool = False) -> list[Subject]:
         """Return the branch's items, each with its link to an issue and a pull request.

@@ -20,7 +20,7 @@ CACHE_BYTES: Final = 16 * 1024 * 1024
 LOG_END_BYTES: Final = 64 * 1024
 MAX_PAUSE_S: Final = 3600.0
 
-MERGE_S: Final = 300.0
+MERGE_TIMEOUT_S: Final = 300.0
 """The time limit of a merge. It is long, because Gitea may stop halfway if the client hangs up."""
 
 CONFLICT: Final = "a conflict"
@@ -172,7 +172,7 @@ class ForgeApi(VendorApi):
         return response, data or (b"{}" if writes else b"")  # Gitea answers a merge without a body
 
     def _limit_s(self, request: httpx2.Request) -> float:
-        return MERGE_S if request.url.path.endswith("/merge") else super()._limit_s(request)
+        return MERGE_TIMEOUT_S if request.url.path.endswith("/merge") else super()._limit_s(request)
 
     def _failure(self, response: httpx2.Response, detail: str, writes: bool) -> PostFailed:
         """Return the error for a failed response, with its fix. A rate limit is remembered."""
