@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from crewlet.features.supervision.board.rules import Cause, Rules, sentence_of
+from crewlet.features.supervision.board.rules import Cause, Rules, describe_ending
 from crewlet.features.work.tracker.eligibility import Act, DroppedGoal, Eligibility
 from tests.inbound.inbound_bench import START
 
@@ -71,7 +71,7 @@ def last_change(rules, reason="followed", **more):
 def test_closing_reassigning_or_stopping_ends_the_work(story, facts, said):
     rules = rules_after(story, **facts)
     act = rules.overruling(Cause(at=at(1)))
-    assert (act and sentence_of(act, "E-1")) == said
+    assert (act and describe_ending(act, "E-1")) == said
 
 
 @pytest.mark.parametrize(

@@ -165,7 +165,7 @@ def test_a_held_agent_reaches_the_inbox(state):
 def test_an_alarm_is_left_out_only_if_another_row_says_it(code, seats, is_listed, is_passing):
     alarm = Alarm(code=code, since=START, text="", fix="", seats=seats)
     assert bool(needs.of_alarm(alarm, list(needs.of_seats(facts("budget"))))) == is_listed
-    assert needs.is_passing(alarm, facts("working")) == is_passing
+    assert needs.is_about_to_end(alarm, facts("working")) == is_passing
 
 
 def test_a_stalled_item_goes_to_the_person_who_answers_for_its_agent():

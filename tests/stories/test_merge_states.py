@@ -88,7 +88,7 @@ def test_a_list_agrees_with_a_fresh_reading_after_each_kind_of_change(crew):
 @pytest.mark.certifies(3589)
 def test_a_list_reads_again_only_the_states_that_a_change_bears_on(crew, monkeypatch):
     goal, *parts = goal_with_parts(crew, 3)
-    others = [crew.file("dev") for _ in range(reading.FEW + 1)]
+    others = [crew.file("dev") for _ in range(reading.MAX_SINGLE_READS + 1)]
     assert len(states(crew.shop)) == len(others) + 4
     read = []
     real = reading._reading

@@ -22,13 +22,13 @@ from crewlet.features.delegation.a2a.channel import (
     Withdrawn,
     channel_id,
     is_channel_id,
-    over,
     step,
+    too_late_message,
 )
 from crewlet.features.delegation.a2a.maintenance_rules import (
-    GONE,
     IDLE,
     KEPT,
+    MISSING_SEAT_GRACE,
     Due,
     Facts,
     GiveUp,
@@ -142,7 +142,7 @@ def test_an_answer_is_refused_with_the_reason() -> None:
     for channel in (given_up, closed):
         with pytest.raises(ReplyRefused, match="qa is gone"):
             step(channel, answer())
-        assert "qa is gone" in over(channel)
+        assert "qa is gone" in too_late_message(channel)
     with pytest.raises(ReplyRefused, match="it has had its answer"):
         step(step(step(OPEN, answer()), AnswerDelivered(NOON)), answer("again", epoch=9))
 
@@ -186,8 +186,8 @@ SOON = timedelta(seconds=1)
         (OPEN, IDLE, {}, "has not answered for an hour"),
         (OPEN, SOON, {"dead": "exit 1"}, "a dead letter: exit 1"),
         (OPEN, SOON, {"completed": True}, "nothing"),
-        (OPEN, GONE - SOON, {"gone": True}, "nothing"),
-        (OPEN, GONE, {"gone": True}, "no seat of this company"),
+        (OPEN, MISSING_SEAT_GRACE - SOON, {"gone": True}, "nothing"),
+        (OPEN, MISSING_SEAT_GRACE, {"gone": True}, "no seat of this company"),
         (ANSWERED, SOON, {}, "nothing"),
         (ANSWERED, SOON, {"completed": True}, "deliver"),
         (ANSWERED, IDLE * 3, {"completed": True, "dead": "acks were lost"}, "deliver"),

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from crewlet.broker.coordination.store import Entry
 from crewlet.features.delegation.a2a.maintenance import UndeliveredReplies
-from crewlet.features.delegation.a2a.maintenance_rules import LATE_S, LATE_TRIES
+from crewlet.features.delegation.a2a.maintenance_rules import LATE_ANSWER_S, MAX_LATE_CHECKS
 from tests.features.delegation.test_channel import OPEN
 
 pytestmark = pytest.mark.certifies(214, 219)
@@ -21,9 +21,9 @@ def test_an_undelivered_answer_is_checked_a_limited_number_of_times() -> None:
     late = UndeliveredReplies()
     late.heard(entry("answered"), 0.0)
     late.heard(entry("answered"), 15.0)
-    assert late.due(LATE_S - 0.1) == []
+    assert late.due(LATE_ANSWER_S - 0.1) == []
     looked = [at for at in range(400) if late.due(float(at))]
-    assert looked == [round(LATE_S) * n for n in range(1, LATE_TRIES + 1)]
+    assert looked == [round(LATE_ANSWER_S) * n for n in range(1, MAX_LATE_CHECKS + 1)]
 
 
 @pytest.mark.parametrize(

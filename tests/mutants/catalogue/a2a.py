@@ -73,7 +73,7 @@ def dead_question_is_not_reported(patch: Patches) -> None:
     async def none(sweep: ChannelMaintenance) -> dict[str, str]:
         return {}
 
-    patch.set(ChannelMaintenance, "_dead", none)
+    patch.set(ChannelMaintenance, "_dead_letter_reasons", none)
 
 
 @TIER.fault(
@@ -104,7 +104,7 @@ def chats_question_waits_behind_items(patch: Patches) -> None:
 @TIER.fault(colleagues("maintenance.py::test_a_question_in_the_mailbox_has_a_day"), lines=(1984,))
 def queued_question_expires(patch: Patches) -> None:
     """A question expires after an hour in the mailbox."""
-    patch.set(maintenance_rules, "QUEUED", maintenance_rules.IDLE)
+    patch.set(maintenance_rules, "IDLE_WHILE_QUEUED", maintenance_rules.IDLE)
 
 
 @TIER.fault(

@@ -92,7 +92,9 @@ def a_settlement_frees_all_reservations(patch: Patches) -> None:
 def a_spent_budget_is_not_in_the_inbox(patch: Patches) -> None:
     """The report leaves out the agents that a budget holds."""
     patch.set(
-        needs, "_HOLDS", {code: fix for code, fix in needs._HOLDS.items() if code != "budget"}
+        needs,
+        "_COMMAND_FOR_STATE",
+        {code: fix for code, fix in needs._COMMAND_FOR_STATE.items() if code != "budget"},
     )
 
 

@@ -48,4 +48,4 @@ def each_step_of_a_part_wakes_the_lead(patch: Patches) -> None:
 )
 def the_lead_reads_a_part_before_its_answer(patch: Patches) -> None:
     """The goal's turn starts at the close, and never gets the result."""
-    patch.set(parts, "ANSWER_S", 0.0)
+    patch.set(parts, "MAX_ANSWER_WAIT_S", 0.0)

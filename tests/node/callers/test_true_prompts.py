@@ -10,7 +10,7 @@ from crewlet.agents.programs.prompt import role_text
 from crewlet.company import parse_company
 from crewlet.features.landing.checks.machine.hint import TAG_PREFIX
 from crewlet.features.supervision.board.wording import result_of
-from crewlet.features.work.tracker.agents.briefing import item_told
+from crewlet.features.work.tracker.agents.briefing import briefing_for_item
 from crewlet.features.work.tracker.results import CommentView
 from crewlet.testing import Step
 from tests.features.landing.checks.embedded import embedded
@@ -50,7 +50,7 @@ def test_a_lead_is_warned_of_a_part_without_a_change_only_where_that_waits():
     async def around(call, turn):
         for merge in ("auto", "ask", "off"):
             workspace = f"workspace: {{repo: /app, check: make, merge: '{merge}'}}"
-            told = str(item_told(parse_company(WITH_ITEMS + workspace), turn))
+            told = str(briefing_for_item(parse_company(WITH_ITEMS + workspace), turn))
             warned[merge] = "ask for findings" in told and "waits for a person" in told
 
     async def story():

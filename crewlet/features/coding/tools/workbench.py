@@ -74,19 +74,21 @@ class Workbench:
             async with self._busy:
                 await self._setup.before(turn, name, spec)
 
-    async def call(self, name: str, given: Mapping[str, Any], spec: WorkspaceSpec) -> ToolResult:
-        """Carry out the tool call `name` with the arguments `given`.
+    async def call(
+        self, name: str, arguments: Mapping[str, Any], spec: WorkspaceSpec
+    ) -> ToolResult:
+        """Carry out the tool call `name` with the arguments `arguments`.
 
         An error is a failed result.
         """
         try:
             async with self._busy:
-                result = await self._call(name, given, spec)
+                result = await self._call(name, arguments, spec)
         except msgspec.ValidationError as error:
             takes = ", ".join(f"`{one}`" for one in offer.TOOLS[name].parameters["properties"])
             result = ToolResult(f"{error}. {name} takes {takes}.", failed=True)
         except OSError as error:
-            text = f"{given.get('path') or name}: {error.strerror or error}."
+            text = f"{arguments.get('path') or name}: {error.strerror or error}."
             result = ToolResult(text, failed=True)
         except _REFUSALS as error:
             result = ToolResult(str(error), failed=True)
@@ -98,7 +100,7 @@ class Workbench:
         return structs.replace(result, text=result.text.encode(errors="replace").decode())
 
     async def preview(
-        self, given: Mapping[str, Any], spec: WorkspaceSpec
+        self, arguments: Mapping[str, Any], spec: WorkspaceSpec
     ) -> Mapping[str, Any] | ToolResult:
         """Return what a person is shown before they approve a push, or a failed result.
 
@@ -106,12 +108,12 @@ class Workbench:
         """
         try:
             async with self._busy:
-                push = _parsed(given, offer.Push)
-                asked = await self._publication(spec)
+                push = _parsed(arguments, offer.Push)
+                publication = await self._preview_push(spec)
         except (msgspec.ValidationError, OSError, *_REFUSALS) as error:
             return ToolResult(str(error), failed=True)
-        self._shown_tree = asked.tree
-        return dict(msgspec.to_builtins(structs.replace(asked, **structs.asdict(push))))
+        self._shown_tree = publication.tree
+        return dict(msgspec.to_builtins(structs.replace(publication, **structs.asdict(push))))
 
     async def needs_approval(self, spec: WorkspaceSpec) -> bool:
         """Whether a push would change the forge's CI configuration, so that a person must approve.
@@ -123,40 +125,42 @@ class Workbench:
             return False
         try:
             async with self._busy:
-                asked = await self._publication(spec)
-                return await self._changes_ci(spec, asked.commit, asked.tree)
+                publication = await self._preview_push(spec)
+                return await self._changes_ci(spec, publication.commit, publication.tree)
         except (OSError, *_REFUSALS):
             return True
 
-    async def _publication(self, spec: WorkspaceSpec) -> Publication:
+    async def _preview_push(self, spec: WorkspaceSpec) -> Publication:
         checkout = self._workspaces.checkout_of(self._workspace)
         head = await checkout.resolve("HEAD")
-        kept = await kept_pointers(self._shell, self._root)
+        pointers = await kept_pointers(self._shell, self._root)
         repository = await self._workspaces.repository(spec)
-        return await preview_of(self._shell, self._workspace, repository, head, kept)
+        return await preview_of(self._shell, self._workspace, repository, head, pointers)
 
     async def _changes_ci(self, spec: WorkspaceSpec, head: str, tree: str) -> bool:
         repository = await self._workspaces.repository(spec)
         return await changes_ci(self._workspace, repository, head, tree)
 
-    async def _call(self, name: str, given: Mapping[str, Any], spec: WorkspaceSpec) -> ToolResult:
+    async def _call(
+        self, name: str, arguments: Mapping[str, Any], spec: WorkspaceSpec
+    ) -> ToolResult:
         match name:
             case offer.READ.name:
-                return await self._read(_parsed(given, offer.Read))
+                return await self._read(_parsed(arguments, offer.Read))
             case offer.SEARCH.name:
-                search = _parsed(given, offer.Search)
+                search = _parsed(arguments, offer.Search)
                 searched = FileSearch(self._shell, self._root, search.path, search.context)
                 text = await searched.find(search.pattern)
             case offer.CREATE.name:
-                create = _parsed(given, offer.Create, "text")
+                create = _parsed(arguments, offer.Create, "text")
                 text = await asyncio.to_thread(self._edit, create.path, "", create.text)
             case offer.EDIT.name:
-                edit = _parsed(given, offer.Edit, "new")
+                edit = _parsed(arguments, offer.Edit, "new")
                 text = await asyncio.to_thread(self._edit, edit.path, edit.old, edit.new)
             case offer.RUN.name:
-                return await self._run(_parsed(given, offer.Run))
+                return await self._run(_parsed(arguments, offer.Run))
             case _:
-                text = await self._push(_parsed(given, offer.Push), spec)
+                text = await self._push(_parsed(arguments, offer.Push), spec)
         return ToolResult(text)
 
     async def _read(self, read: offer.Read) -> ToolResult:
@@ -216,9 +220,9 @@ class Workbench:
         # hook that does what a person would have to approve.
         hooks = {"run", "push"}.isdisjoint(spec.approve)
         checkout = self._workspaces.checkout_of(self._workspace)
-        kept = await kept_pointers(self._shell, self._root)
+        pointers = await kept_pointers(self._shell, self._root)
         notes = await commit_all(
-            self._shell, base, push.message, hooks=hooks, may_skip=not spec.merges, kept=kept
+            self._shell, base, push.message, hooks=hooks, may_skip=not spec.merges, kept=pointers
         )
         if self._shown_tree and self._shown_tree != await checkout.resolve("HEAD^{tree}"):
             raise Refusal("Committed, but not pushed: it is not what was approved. Push again.")
@@ -230,10 +234,10 @@ class Workbench:
         if ignored := [shown(name) for name in await checkout.ignored()]:
             how = "add it with `git add -f`, or change .gitignore"
             notes.insert(0, f"Git ignores {listed(ignored)}. To push such a file, {how}.")
-        known = await checkout.clone.heads(branch, base)
-        before = known.get(HEADS + branch, "")
+        heads = await checkout.clone.heads(branch, base)
+        before = heads.get(HEADS + branch, "")
         commit = before
-        if before or await checkout.differs_from(known.get(HEADS + base, "")):
+        if before or await checkout.differs_from(heads.get(HEADS + base, "")):
             try:
                 commit = await self._workspaces.push(self._workspace, spec, force=push.force)
             except Behind:
@@ -241,13 +245,17 @@ class Workbench:
                 raise Refusal(f"Committed, but not pushed: {rebase}") from None
             except GitFailed as error:
                 raise Refusal(f"Committed, but not pushed:\n{error.said}") from None
-        found = await self._workspaces.branch(self._workspace, spec)
-        if found.unpushed:
-            notes.insert(0, f"Still not pushed: {found.unpushed}.")
-        changes = f"Its difference from {base}: {listed(found.files, PUSHED_FILES) or 'none'}."
-        if found.head != before:
-            return "\n".join([f"Pushed {found.head[:12]} to the branch {branch}.", changes, *notes])
-        if found.files:
+        branch_state = await self._workspaces.branch(self._workspace, spec)
+        if branch_state.unpushed:
+            notes.insert(0, f"Still not pushed: {branch_state.unpushed}.")
+        changes = (
+            f"Its difference from {base}: {listed(branch_state.files, PUSHED_FILES) or 'none'}."
+        )
+        if branch_state.head != before:
+            return "\n".join(
+                [f"Pushed {branch_state.head[:12]} to the branch {branch}.", changes, *notes]
+            )
+        if branch_state.files:
             why_not = f"Nothing new to push: the branch already has {commit[:12]}."
         else:
             why_not = f"Nothing to push: the branch equals {base}. Create or edit a file first."
@@ -263,14 +271,14 @@ def _has_limit(turn: Turn) -> bool:
     return agent is not None and bool(agent.max_tokens or agent.max_cost_usd)
 
 
-def _parsed[A](given: Mapping[str, Any], kind: type[A], text: str = "") -> A:
+def _parsed[A](arguments: Mapping[str, Any], kind: type[A], text: str = "") -> A:
     """Parse a call's arguments, taking `null` and '' as not given.
 
     `text` names an argument that may be empty but must not be missing, such as a file's content.
     Raises Refusal and ValidationError.
     """
-    stated = {name: value for name, value in given.items() if value not in (None, "")}
+    stated = {name: value for name, value in arguments.items() if value not in (None, "")}
     parsed = msgspec.convert(stated, kind, strict=False)
-    if text and given.get(text) is None:
+    if text and arguments.get(text) is None:
         raise Refusal(f'Nothing was written, because `{text}` is missing. For no text, give "".')
     return parsed

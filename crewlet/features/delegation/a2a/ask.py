@@ -45,7 +45,7 @@ MAX_DEPTH: Final = 3
 MAX_BRIEF_BYTES: Final = 1024 * 1024
 """The same limit as for an answer. It keeps the event far below the largest event size."""
 
-KNOWN: Final = 20
+MAX_LISTED_SEATS: Final = 20
 """The most seats that a refusal lists as those that can be asked."""
 
 log = structlog.get_logger(__name__)
@@ -56,10 +56,10 @@ def reachable(company: Company, handle: str) -> list[Seat]:
     mine = company.seat(handle)
     path = () if mine is None else mine.unit_path
     others = [seat for seat in company.agents() if seat.handle != handle]
-    return sorted(others, key=lambda seat: -_shared(path, seat.unit_path))
+    return sorted(others, key=lambda seat: -_common_prefix_length(path, seat.unit_path))
 
 
-def _shared(one: tuple[str, ...], other: tuple[str, ...]) -> int:
+def _common_prefix_length(one: tuple[str, ...], other: tuple[str, ...]) -> int:
     """The length of the common prefix of two unit paths."""
     pairs = zip(one, other, strict=False)
     return sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
@@ -98,7 +98,7 @@ class AskService:
         if why := self.refusal(asker, handle, brief):
             raise AskRefused(why)
         id = await self._channel_id(asker, handle, ordinal)
-        return await self._open(self._channel(id, asker, handle, brief), sending)
+        return await self._open(self._new_channel(id, asker, handle, brief), sending)
 
     def refusal(self, asker: AskOrigin, handle: str, brief: str) -> str:
         """Return why the question is refused, or ''. A refusal at MAX_DEPTH is also recorded."""
@@ -112,7 +112,7 @@ class AskService:
     async def consult(self, asker: AskOrigin, handle: str, brief: str, answer: AnswerRow) -> None:
         if why := self.refusal(asker, handle, brief):
             raise AskRefused(why)
-        channel = self._channel(consult_channel(answer.key), asker, handle, brief)
+        channel = self._new_channel(consult_channel(answer.key), asker, handle, brief)
         await self._open(replace(channel, answer_row=answer), nullcontext)
 
     async def withdraw(self, answer_key: str, *, by: str) -> None:
@@ -129,7 +129,7 @@ class AskService:
             if channel.state == "answered":
                 await self._closing.deliver(channel)
 
-    def _channel(self, id: str, asker: AskOrigin, handle: str, brief: str) -> Channel:
+    def _new_channel(self, id: str, asker: AskOrigin, handle: str, brief: str) -> Channel:
         return Channel(
             id=id,
             asker=asker.handle,
@@ -179,8 +179,8 @@ class AskService:
         """The seats that this turn may ask; none at the delegation limit."""
         if asker.depth >= MAX_DEPTH:
             return ()
-        near = reachable(self._company(), asker.handle)
-        return [SeatView(handle=s.handle, name=s.name, unit=s.unit, goal=s.goal) for s in near]
+        seats = reachable(self._company(), asker.handle)
+        return [SeatView(handle=s.handle, name=s.name, unit=s.unit, goal=s.goal) for s in seats]
 
     def _record_depth_cap(self, asker: AskOrigin, reason: str) -> None:
         """Record, once for each turn, that a question was refused at MAX_DEPTH."""
@@ -224,7 +224,7 @@ class AskService:
         for event in (wakes.opened(channel), wakes.asked(channel)):
             if channel.answer_row is None:
                 await self._queue.record(event)
-            else:  # a consult's questions do not wait for their history
+            else:  # `consult` may ask hundreds of colleagues, so it does not wait for these writes
                 self._queue.record_soon(event)
         try:
             await self._queue.publish(topics.inbox(channel.target), wakes.request(channel))
@@ -246,7 +246,7 @@ def refusal(company: Company, asker: AskOrigin, handle: str, brief: str) -> str:
     """Why the question is refused and what to do instead; empty if it is allowed."""
     seat = company.seat(handle)
     if seat is None or not seat.is_agent:
-        known = ", ".join(s.handle for s in reachable(company, asker.handle)[:KNOWN])
+        known = ", ".join(s.handle for s in reachable(company, asker.handle)[:MAX_LISTED_SEATS])
         what = "is a human, whom no turn wakes" if seat else "is no seat of this company"
         return f"{handle[:64]!r} {what}; you may ask: {known or 'no seat'}"
     if handle == asker.handle:

@@ -48,5 +48,5 @@ async def backlog_of(host: Host, handle: str) -> Backlog:
     for message in oldest:
         with suppress(CorruptEvent):
             events.append(decode(message.body))
-    stored = sum(one.waiting + one.in_flight for one in states)
-    return Backlog(frozenset(triggers_of(events)), is_partial=len(oldest) < stored)
+    message_count = sum(one.waiting + one.in_flight for one in states)
+    return Backlog(frozenset(triggers_of(events)), is_partial=len(oldest) < message_count)

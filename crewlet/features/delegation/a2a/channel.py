@@ -1,8 +1,7 @@
 """`Channel`, the record of one seat's question to another, and its state machine. No I/O.
 
-A asks B: the channel is `open`. B's answer is stored
-(`AnswerStored`): it is `answered`. The answer is put into A's inbox (`AnswerDelivered`): it is
-`closed`.
+When A asks B, the channel is `open`. Once B's answer is stored (`AnswerStored`), it is `answered`.
+Once that answer is in A's inbox (`AnswerDelivered`), it is `closed`.
 
 `step` returns the channel after an input. An input that the state does not allow raises an error.
 """
@@ -60,7 +59,8 @@ class Channel(Struct, frozen=True, kw_only=True):
     - `for_chat`: a chat waits for the answer, perhaps through other seats.
     - `outsider`: the question serves an outsider's task.
     - `tasks`: the asker's tasks. The turn that reads the reply shares their stored steps.
-    - `answer_row`: for a consult, the row of those steps that gets the answer.
+    - `answer_row`: set if a Python handler has asked with `consult`. The answer is then stored in
+      this row of its steps, and is not sent to its inbox.
     - `announced`: the event of the closing has been recorded.
     """
 
@@ -148,15 +148,15 @@ class Illegal(Exception):
     """The state does not allow this input. It indicates a bug in crewlet, not in a handler."""
 
 
-def step(channel: Channel, given: Input) -> Channel:
-    """Return the channel after `given`, or the same object if nothing changes.
+def step(channel: Channel, input: Input) -> Channel:
+    """Return the channel after `input`, or the same object if nothing changes.
 
     Raises ReplyRefused for an answer that is not accepted, and Illegal for an impossible input.
     """
-    transition = TRANSITIONS.get((channel.state, type(given)))
+    transition = TRANSITIONS.get((channel.state, type(input)))
     if transition is None:
-        raise Illegal(f"{type(given).__name__} for {channel.id}, which is {channel.state}")
-    return transition(channel, given)
+        raise Illegal(f"{type(input).__name__} for {channel.id}, which is {channel.state}")
+    return transition(channel, input)
 
 
 def channel_id(asker: str, work_key: str, target: str, ordinal: int) -> str:
@@ -172,25 +172,25 @@ def is_channel_id(text: str) -> bool:
 # -- transitions -----------------------------------------------------------------------
 
 
-def _owe(channel: Channel, given: AnswerStored) -> Channel:
-    _check_participant(channel, given.reply)
-    return replace(channel, state="answered", reply=given.reply)
+def _store_reply(channel: Channel, input: AnswerStored) -> Channel:
+    _check_participant(channel, input.reply)
+    return replace(channel, state="answered", reply=input.reply)
 
 
-def _owe_again(channel: Channel, given: AnswerStored) -> Channel:
+def _replace_reply(channel: Channel, input: AnswerStored) -> Channel:
     """Replace a stored reply.
 
     An answer is final only once its turn has completed. Until then a rerun or the system may
     replace it. A reply from the system is always final.
     """
-    reply = given.reply
+    reply = input.reply
     stored = channel.reply
     assert stored is not None
     _check_participant(channel, reply)
     if not stored.by:  # the system has given up on an answer
         if not reply.by:
             return channel
-        raise ReplyRefused(over(channel))
+        raise ReplyRefused(too_late_message(channel))
     if reply.by and reply.epoch < stored.epoch:
         raise ReplyRefused(
             f"a later owner of {reply.by} has answered on channel {channel.id}: this answer "
@@ -199,16 +199,16 @@ def _owe_again(channel: Channel, given: AnswerStored) -> Channel:
     return replace(channel, reply=reply)
 
 
-def _close(channel: Channel, given: AnswerDelivered) -> Channel:
+def _close(channel: Channel, input: AnswerDelivered) -> Channel:
     """Close the channel and erase the delivered texts. The answering seat and turn are kept."""
     assert channel.reply is not None
     reason = "" if channel.reply.by else channel.reply.text
     reply = replace(channel.reply, text="")
-    return _closed(replace(channel, reply=reply, reason=reason), given.at)
+    return _closed(replace(channel, reply=reply, reason=reason), input.at)
 
 
-def _withdraw(channel: Channel, given: Withdrawn) -> Channel:
-    return _closed(replace(channel, reason=given.reason), given.at)
+def _withdraw(channel: Channel, input: Withdrawn) -> Channel:
+    return _closed(replace(channel, reason=input.reason), input.at)
 
 
 def _closed(channel: Channel, at: datetime) -> Channel:
@@ -217,15 +217,15 @@ def _closed(channel: Channel, at: datetime) -> Channel:
     return replace(channel, state="closed", brief="", closed_at=closed_at)
 
 
-def _refuse(channel: Channel, given: AnswerStored) -> Channel:
+def _refuse(channel: Channel, input: AnswerStored) -> Channel:
     """Refuse a seat's answer on a closed channel. A late notice of the system is ignored."""
-    if not given.reply.by:
+    if not input.reply.by:
         return channel
-    _check_participant(channel, given.reply)
-    raise ReplyRefused(over(channel))
+    _check_participant(channel, input.reply)
+    raise ReplyRefused(too_late_message(channel))
 
 
-def _same(channel: Channel, _: Input) -> Channel:
+def _unchanged(channel: Channel, _: Input) -> Channel:
     return channel
 
 
@@ -234,13 +234,13 @@ def _announced(channel: Channel, _: Announced) -> Channel:
 
 
 TRANSITIONS: Final[Mapping[tuple[State, type[Input]], Callable[[Channel, Any], Channel]]] = {
-    ("open", AnswerStored): _owe,
+    ("open", AnswerStored): _store_reply,
     ("open", Withdrawn): _withdraw,
-    ("answered", AnswerStored): _owe_again,
+    ("answered", AnswerStored): _replace_reply,
     ("answered", AnswerDelivered): _close,
     ("closed", AnswerStored): _refuse,
-    ("closed", AnswerDelivered): _same,
-    ("closed", Withdrawn): _same,
+    ("closed", AnswerDelivered): _unchanged,
+    ("closed", Withdrawn): _unchanged,
     ("closed", Announced): _announced,
 }
 """The transition function for each allowed pair of state and input."""
@@ -254,7 +254,7 @@ def _check_participant(channel: Channel, reply: ChannelReply) -> None:
         )
 
 
-def over(channel: Channel) -> str:
+def too_late_message(channel: Channel) -> str:
     """Return the error text for an answer that comes too late."""
     notice = channel.reply.text if channel.given_up and channel.reply is not None else ""
     why = channel.reason or notice or "it has had its answer"

@@ -1,6 +1,8 @@
 """Closes a channel: delivers the reply, updates the record and publishes the closing event.
 
-A channel is one question from a seat to a colleague, with its answer.
+A channel is one question from a seat to a colleague, with its answer. The answer normally goes to
+the asker's inbox. If a Python handler has asked with `consult`, which waits for the answers of
+several colleagues, it is stored with that handler's task instead (`Channel.answer_row`).
 
 Each step is idempotent, so any node can continue after an interruption.
 """
@@ -58,32 +60,41 @@ class ChannelCloser:
         await self.end(channel.id, AnswerDelivered(self._clock.now()))
 
     async def _close_consult(self, channel: Channel) -> None:
-        """Like `end`, with the events first. That spares each question of a fan-out one write."""
-        told = AnswerDelivered(self._clock.now())
+        """Publish the closing event, and then store the channel as closed and announced.
+
+        `end` needs two writes for that. This order needs one, which matters when a handler has
+        asked hundreds of colleagues.
+        """
+        delivered = AnswerDelivered(self._clock.now())
         if channel.closed_by:
             await self._queue.record(wakes.answered(channel))
-        event = wakes.closed(step(channel, told))
+        event = wakes.closed(step(channel, delivered))
         await self._queue.publish(topics.event(event.type), event, within_s=10.0)
-        await self._channels.advance(channel.id, told, Announced())
+        await self._channels.advance(channel.id, delivered, Announced())
 
-    async def _store_answer(self, channel: Channel, to: AnswerRow, reply: ChannelReply) -> None:
-        """Give a consult its answer. That is None if the colleague has failed or stayed silent."""
+    async def _store_answer(
+        self, channel: Channel, answer_row: AnswerRow, reply: ChannelReply
+    ) -> None:
+        """Store the answer with the asker's task, and tell the task that it has arrived.
+
+        The stored value is None if the colleague has failed or stayed silent.
+        """
         row = StepRow(
             task=channel.tasks[0].id,
             at=self._clock.now(),
-            name=f"{to.name}: {channel.target}",
+            name=f"{answer_row.name}: {channel.target}",
             turn_id=reply.turn_id,
             duration_s=max(0.0, (self._clock.now() - channel.opened_at).total_seconds()),
             kind="answer",
         )
         value = msgspec.json.encode(reply.text if reply.by and not reply.has_failed else None)
-        first = await add_row(self._host.store, to.key, StoredStep(row, value), None)
+        stored_row = await add_row(self._host.store, answer_row.key, StoredStep(row, value), None)
         with suppress(NoMailbox):  # the asker has been retired
-            await self._host.runs.waits.arrived(channel.asker, to.key, first)
+            await self._host.runs.waits.arrived(channel.asker, answer_row.key, stored_row)
 
-    async def end(self, id: str, how: AnswerDelivered | Withdrawn) -> None:
+    async def end(self, id: str, ending: AnswerDelivered | Withdrawn) -> None:
         """Close the record and publish the closing event."""
-        channel, _ = await self._channels.advance(id, how)
+        channel, _ = await self._channels.advance(id, ending)
         reached("after_channel_closed")
         await self.announce(channel)
 

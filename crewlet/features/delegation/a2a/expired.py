@@ -14,7 +14,7 @@ from crewlet.framework.skipping import skip_message
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.stages import AGAIN_S
 
-EXPIRED: Final = "the question has expired, and its asker was told so"
+SKIP_REASON: Final = "the question has expired, and its asker was told so"
 
 
 async def drop_expired(host: Host, work: PendingTurn) -> Defer | None:
@@ -25,7 +25,7 @@ async def drop_expired(host: Host, work: PendingTurn) -> Defer | None:
     try:
         for message in () if work.adopted_turn else work.messages:
             if await _has_expired(host, message):
-                await skip_message(host, work, message, EXPIRED)
+                await skip_message(host, work, message, SKIP_REASON)
     except (BrokerError, StoreUnavailable) as error:
         return Defer(f"could not check an old question: {error}", retry_after_s=AGAIN_S)
     return None

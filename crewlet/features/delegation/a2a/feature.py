@@ -66,7 +66,7 @@ class Listing(Paged, frozen=True):
     all: bool = False
 
 
-class One(Struct, frozen=True, forbid_unknown_fields=True):
+class OneChannel(Struct, frozen=True, forbid_unknown_fields=True):
     channel: str
 
 
@@ -93,25 +93,27 @@ VERBS: Final = Verbs[Host]()
 async def ls(host: Host, args: Listing, caller: Caller) -> Rows:
     """List channels, oldest first."""
     stored = [one.channel for one in await ChannelStore(host.store).all()]
-    kept = args.of(stored, lambda one: one.closed_at)
-    for channel in sorted(kept, key=lambda one: one.opened_at):
+    page = args.of(stored, lambda one: one.closed_at)
+    for channel in sorted(page, key=lambda one: one.opened_at):
         if args.all or channel.closed_at is None:
             yield _row(host, channel)
 
 
-@VERBS.add("channel.show", One, route="GET /asks/{channel}", about="A question and its answer")
-async def show(host: Host, args: One, caller: Caller) -> Rows:
-    kept = await ChannelStore(host.store).get(args.channel)
-    if kept is None:
+@VERBS.add(
+    "channel.show", OneChannel, route="GET /asks/{channel}", about="A question and its answer"
+)
+async def show(host: Host, args: OneChannel, caller: Caller) -> Rows:
+    stored = await ChannelStore(host.store).get(args.channel)
+    if stored is None:
         raise Refused(
             "not_found",
             f"there is no channel {args.channel[:SHOWN]!r}: a record is deleted seven days "
             "after the channel closes; `crewlet channel ls --all` lists the stored ones",
         )
-    channel = kept.channel
-    more = msgspec.to_builtins(channel)
+    channel = stored.channel
+    fields = msgspec.to_builtins(channel)
     hidden = ("answer_row", "reply", "trace", "state", "asker", "target")
-    yield {**_row(host, channel), **{k: v for k, v in more.items() if k not in hidden}}
+    yield {**_row(host, channel), **{k: v for k, v in fields.items() if k not in hidden}}
 
 
 @VERBS.add(

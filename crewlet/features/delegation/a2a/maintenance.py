@@ -31,8 +31,8 @@ from crewlet.features.delegation.a2a.channel import AnswerStored, ChannelReply
 from crewlet.features.delegation.a2a.closing import format_error
 from crewlet.features.delegation.a2a.maintenance_rules import (
     IDLE,
-    LATE_S,
-    LATE_TRIES,
+    LATE_ANSWER_S,
+    MAX_LATE_CHECKS,
     SWEEP_S,
     Facts,
     GiveUp,
@@ -46,11 +46,11 @@ from crewlet.turns.inquiries.store import InquiryStore
 from crewlet.turns.runs.events import ENDS, triggers_of
 from crewlet.turns.runs.store import RunStore
 
-SETTLE_S: Final = 1.0
+DEAD_LETTER_PAUSE_S: Final = 1.0
 """The pause after a dead-letter broadcast. The broadcast arrives before the dead letter can be
 read, and more usually follow."""
 
-_OF_CHANNEL: Final = b'"channel_id"'
+_CHANNEL_FIELD: Final = b'"channel_id"'
 """A question and a reply have this field, and so has the end of a run for a question."""
 
 log = structlog.get_logger(__name__)
@@ -72,7 +72,7 @@ class UndeliveredReplies:
     def heard(self, entry: Entry, now: float) -> None:
         """Note a channel's current state. A channel that is already tracked keeps its due time."""
         if not entry.gone and _is_answered(entry.value):
-            self._waiting.setdefault(entry.key, (now + LATE_S, 0))
+            self._waiting.setdefault(entry.key, (now + LATE_ANSWER_S, 0))
         else:
             self._waiting.pop(entry.key, None)
 
@@ -81,8 +81,8 @@ class UndeliveredReplies:
         found = [id for id, (at, _) in self._waiting.items() if at <= now]
         for id in found:
             _, tries = self._waiting.pop(id)
-            if tries + 1 < LATE_TRIES:
-                self._waiting[id] = (now + LATE_S, tries + 1)
+            if tries + 1 < MAX_LATE_CHECKS:
+                self._waiting[id] = (now + LATE_ANSWER_S, tries + 1)
         return found
 
 
@@ -102,20 +102,22 @@ class ChannelMaintenance:
         self._broker = host.broker
         self._clock = host.clock
         self._ledger = host.ledger
-        self._kept = timedelta(hours=host.settings.stream.channel_retention_hours)
+        self._retention = timedelta(hours=host.settings.stream.channel_retention_hours)
         self._runs = RunStore(host.store)
         self._inquiries = InquiryStore(host.store)
         self._channels = channels
-        self._answering = answering
+        self._outbox = answering
         self._late = UndeliveredReplies()
         self._all_due_at = 0.0
 
     async def run(self, lease: SeatLease) -> None:
         """Sweep until cancelled."""
-        chore = Chore("channels", partial(self._sweep, lease), LATE_S, linger_s=SETTLE_S)
+        chore = Chore(
+            "channels", partial(self._sweep, lease), LATE_ANSWER_S, linger_s=DEAD_LETTER_PAUSE_S
+        )
         self._late = UndeliveredReplies()
         self._all_due_at = 0.0
-        listening = [await self._listen(chore.wake), await self._follow()]
+        listening = [await self._subscribe_to_dead_letters(chore.wake), await self._watch_answers()]
         try:
             await self._host.chores.run(chore)
         finally:
@@ -141,8 +143,8 @@ class ChannelMaintenance:
         # Read the mailboxes first. A turn stores its run or inquiry before its message leaves the
         # mailbox, so in this order one of the reads sees the question.
         backlogs = await self._backlogs(stored)
-        dead = await self._dead() if waiting else {}
-        worked = await self._worked() if waiting else {}
+        dead = await self._dead_letter_reasons() if waiting else {}
+        worked = await self._last_run_activity() if waiting else {}
         for one in stored:
             try:
                 facts = await self._facts(one, dead, worked, backlogs)
@@ -160,9 +162,9 @@ class ChannelMaintenance:
     async def _maintain(self, stored: StoredChannel, facts: Facts) -> None:
         """Do what `maintenance_rules.due` decides for one channel."""
         channel = stored.channel
-        match due(channel, facts, self._kept):
+        match due(channel, facts, self._retention):
             case "deliver" | "announce":
-                await self._answering.go_on(channel)
+                await self._outbox.go_on(channel)
             case "forget":
                 await self._channels.forget(channel.id)
             case GiveUp(why=why):
@@ -170,19 +172,20 @@ class ChannelMaintenance:
                 given_up = await self._channels.advance_as_seen(stored, AnswerStored(reply))
                 if given_up is not None:  # None: an answer has just arrived
                     log.info("ask_given_up", channel=channel.id, seat=channel.asker, why=why)
-                    await self._answering.go_on(given_up)
+                    await self._outbox.go_on(given_up)
 
     async def _facts(
         self,
         stored: StoredChannel,
-        dead: Mapping[str, str],
-        worked: Mapping[str, datetime],
+        dead_reasons: Mapping[str, str],
+        run_activity: Mapping[str, datetime],
         backlogs: Mapping[str, Backlog],
     ) -> Facts:
         """Collect what `maintenance_rules.due` needs to know about one channel.
 
-        The mappings are the results of `_dead`, `_worked` and `_backlogs`. The target may have
-        asked other seats in turn, so their replies and channels count too.
+        The mappings are the results of `_dead_letter_reasons`, `_last_run_activity` and
+        `_backlogs`. The target may have asked other seats in turn, so their replies and channels
+        count too.
         """
         channel = stored.channel
         now = self._clock.now()
@@ -194,14 +197,14 @@ class ChannelMaintenance:
         request = request_id(channel.id)
         inquiries = await self._inquiries.of(channel.target, [request])
         needed_events = [request, *(id for one in inquiries for id in one.due)]
-        active_until = [worked[id] for id in needed_events if id in worked]
+        active_until = [run_activity[id] for id in needed_events if id in run_activity]
         for question in (each for one in inquiries for each in one.questions):
-            if (asked := await self._channels.get(question.channel)) is not None:
-                active_until.append(asked.channel.closed_at or now)
+            if (sub_question := await self._channels.get(question.channel)) is not None:
+                active_until.append(sub_question.channel.closed_at or now)
         return Facts(
             now=now,
             completed=bool(proof) and await self._ledger.has(channel.target, proof),
-            dead=next((dead[id] for id in needed_events if id in dead), None),
+            dead=next((dead_reasons[id] for id in needed_events if id in dead_reasons), None),
             gone=seat is None or not seat.is_agent,
             worked_until=max(active_until, default=None),
             is_queued=backlogs.get(channel.target, Backlog(is_partial=True)).may_have(
@@ -216,7 +219,7 @@ class ChannelMaintenance:
         targets = {one.target for one in waiting if now - one.quiet_since >= IDLE}
         return {handle: await backlog_of(self._host, handle) for handle in sorted(targets)}
 
-    async def _worked(self) -> dict[str, datetime]:
+    async def _last_run_activity(self) -> dict[str, datetime]:
         """Map the id of each message that started a long run to when that run was last active."""
         found: dict[str, datetime] = {}
         for stored in await self._runs.list():
@@ -226,7 +229,7 @@ class ChannelMaintenance:
                 found[id] = max(until, found.get(id, until))
         return found
 
-    async def _follow(self) -> Watch | None:
+    async def _watch_answers(self) -> Watch | None:
         """Watch for stored answers. The next sweep finds any that the watch misses."""
 
         def on_entry(entry: Entry) -> None:
@@ -240,7 +243,7 @@ class ChannelMaintenance:
 
     # -- dead letters -----------------------------------------------------------------
 
-    async def _dead(self) -> dict[str, str]:
+    async def _dead_letter_reasons(self) -> dict[str, str]:
         """The reason of each dead letter, by the id of its event and of those that it resumes."""
         reasons = {}
         for head in reversed(await letter_heads(self._broker)):
@@ -250,13 +253,13 @@ class ChannelMaintenance:
                 reasons |= dict.fromkeys(triggers_of([event]), head.reason)
         return reasons
 
-    async def _listen(self, nudged: asyncio.Event) -> Subscription | None:
+    async def _subscribe_to_dead_letters(self, wake: asyncio.Event) -> Subscription | None:
         """Subscribe to dead letters. Best effort: the next sweep finds any that are missed."""
 
         def on_dead_letter(_: str, body: bytes) -> None:
-            if _OF_CHANNEL in body:
+            if _CHANNEL_FIELD in body:
                 self._all_due_at = 0.0
-                nudged.set()
+                wake.set()
 
         try:
             return await self._broker.subscribe(topics.DEAD_LETTERS, on_dead_letter)

@@ -14,22 +14,22 @@ from crewlet.features.delegation.a2a.channel import Channel
 IDLE: Final = timedelta(hours=1)
 """A channel expires after this long without activity: twice the longest a turn can run."""
 
-QUEUED: Final = timedelta(hours=24)
+IDLE_WHILE_QUEUED: Final = timedelta(hours=24)
 """The limit in place of IDLE while the question still waits in a busy colleague's mailbox."""
 
 KEPT: Final = timedelta(days=7)
 """The default time for which a closed channel is kept, to refuse a late reply with the reason."""
 
-LATE_S: Final = 20.0
+LATE_ANSWER_S: Final = 20.0
 """After this long, an undelivered answer is checked. A turn normally sends it in 1 to 2 s."""
 
-LATE_TRIES: Final = 6
+MAX_LATE_CHECKS: Final = 6
 """Checks of a late answer before it is left to the sweep. A turn has 30 s to complete."""
 
 SWEEP_S: Final = 900.0
 """The time between sweeps, and so the longest delay in closing a channel."""
 
-GONE: Final = timedelta(seconds=SWEEP_S)
+MISSING_SEAT_GRACE: Final = timedelta(seconds=SWEEP_S)
 """How old a question must be before a missing target seat ends it. A node that is behind the
 active revision catches up much sooner."""
 
@@ -92,9 +92,11 @@ def _give_up_reason(channel: Channel, facts: Facts) -> str:
     if facts.dead is not None:
         return f"{target} could not work the question, and it became a dead letter: {facts.dead}."
     # A removed seat's runs and questions stay open, but it has no turn left to answer in.
-    if facts.gone and facts.now - channel.quiet_since >= GONE:
+    if facts.gone and facts.now - channel.quiet_since >= MISSING_SEAT_GRACE:
         return f"{target} is no seat of this company any more."
-    limit, words = (QUEUED, "a day") if facts.is_queued else (IDLE, "an hour")
+    limit, duration = (IDLE_WHILE_QUEUED, "a day") if facts.is_queued else (IDLE, "an hour")
     if facts.quiet(channel) >= limit:
-        return f"{target} has not answered for {words}, and its answer is not waited for any more."
+        return (
+            f"{target} has not answered for {duration}, and its answer is not waited for any more."
+        )
     return ""

@@ -18,7 +18,12 @@ from crewlet.company import Company
 from crewlet.errors import CrewletError, ReplyRefused
 from crewlet.events import types
 from crewlet.events.ids import is_derived, is_named, work_key
-from crewlet.features.delegation.a2a.channel import AnswerStored, Channel, ChannelReply, over
+from crewlet.features.delegation.a2a.channel import (
+    AnswerStored,
+    Channel,
+    ChannelReply,
+    too_late_message,
+)
 from crewlet.features.delegation.a2a.closing import ChannelCloser, format_error
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.turns.attempt import FINISHED
@@ -28,7 +33,7 @@ from crewlet.turns.ledger.store import Result, resumed_key
 from crewlet.turns.runs.events import REPLAYS, woken_task
 from crewlet.turns.settling.settler import reply_text
 
-REFUSED: Final = "its answer was not taken: "
+REFUSAL_PREFIX: Final = "its answer was not taken: "
 
 log = structlog.get_logger(__name__)
 
@@ -61,14 +66,18 @@ class ReplyOutbox:
 
         A rerun would not help, so the reason only goes into the turn's completion event.
         """
-        asked_on = await self._asked_on(finished.handle, finished.messages, finished.inquiries)
-        refused = [await self._keep(finished, channel) for channel in asked_on]
-        for channel, result in await self._ended(finished.handle, finished.inquiries):
+        channel_ids = await self._channels_answered_by(
+            finished.handle, finished.messages, finished.inquiries
+        )
+        refusals = [await self._store_answer(finished, channel) for channel in channel_ids]
+        for channel, result in await self._channels_of_ended_inquiries(
+            finished.handle, finished.inquiries
+        ):
             text = self._text_of(result, finished, channel)
-            refused.append(
-                await self._keep(replace(finished, answer=text, result=result), channel.id)
+            refusals.append(
+                await self._store_answer(replace(finished, answer=text, result=result), channel.id)
             )
-        return "; ".join(filter(None, refused))
+        return "; ".join(filter(None, refusals))
 
     def _text_of(self, result: Result, finished: CompletedTurn, channel: Channel) -> str:
         """Return the text that the asker gets for the result of an inquiry."""
@@ -78,7 +87,7 @@ class ReplyOutbox:
             return finished.answer  # it says who stopped the turn, or why it was given up
         return f"given up: {result.reason or 'the turn was stopped'}"
 
-    async def _keep(self, finished: CompletedTurn, channel_id: str) -> str:
+    async def _store_answer(self, finished: CompletedTurn, channel_id: str) -> str:
         """Store the turn's answer in one channel. Return why it is refused, or ''."""
         reply = ChannelReply(
             text=finished.answer,
@@ -95,7 +104,7 @@ class ReplyOutbox:
             await self._channels.advance(channel_id, AnswerStored(reply))
         except ReplyRefused as refusal:
             log.warning("answer_refused", seat=finished.handle, error=str(refusal))
-            return f"{REFUSED}{refusal}"
+            return f"{REFUSAL_PREFIX}{refusal}"
         reached("after_answer_kept")
         return ""
 
@@ -108,8 +117,11 @@ class ReplyOutbox:
         then.
         """
         try:
-            channels = await self._asked_on(handle, messages, inquiries)
-            channels += [channel.id for channel, _ in await self._ended(handle, inquiries)]
+            channels = await self._channels_answered_by(handle, messages, inquiries)
+            channels += [
+                channel.id
+                for channel, _ in await self._channels_of_ended_inquiries(handle, inquiries)
+            ]
             sent = [
                 await self._send(handle, channel, [*map(_proof_of, messages)])
                 for channel in channels
@@ -119,23 +131,23 @@ class ReplyOutbox:
             return ""
         return "; ".join(filter(None, sent))
 
-    async def _send(self, handle: str, channel_id: str, worked: Sequence[str]) -> str:
+    async def _send(self, handle: str, channel_id: str, handled_ids: Sequence[str]) -> str:
         """Deliver one channel's stored answer. Return why the asker does not get it, or ''.
 
-        `worked` has the ids of the messages that the completed turn has handled.
+        `handled_ids` has the ids of the messages that the completed turn has handled.
         """
         stored = await self._channels.get(channel_id)
         if stored is None or stored.channel.target != handle:
             return ""
         channel = stored.channel
         reply = stored.channel.reply
-        if channel.state == "answered" and reply and reply.by and reply.proof not in worked:
+        if channel.state == "answered" and reply and reply.by and reply.proof not in handled_ids:
             # `proof` is the id of a message of the turn that stored the answer. So that was another
             # turn, which has resumed the work and is not complete yet.
             return ""
         await self.go_on(channel)
         # The question may have expired between `keep` and the end of the turn.
-        return f"{REFUSED}{over(channel)}" if channel.given_up else ""
+        return f"{REFUSAL_PREFIX}{too_late_message(channel)}" if channel.given_up else ""
 
     async def go_on(self, channel: Channel) -> None:
         """Do the remaining steps for a channel whose answering turn has completed."""
@@ -144,7 +156,7 @@ class ReplyOutbox:
         elif channel.state == "closed":
             await self._closing.announce(channel)
 
-    async def _asked_on(
+    async def _channels_answered_by(
         self, handle: str, messages: Sequence[ReceivedMessage], inquiries: Sequence[Inquiry]
     ) -> list[str]:
         """Return the ids of the channels that get this turn's own answer.
@@ -153,20 +165,26 @@ class ReplyOutbox:
         end is among them. A question that waits for one of the `inquiries` is left out.
         """
         events = [event_of(message) for message in messages]
-        found = [e.value("channel_id", str, "") for e in events if e.type == types.A2A_REQUEST]
+        channel_ids = [
+            e.value("channel_id", str, "") for e in events if e.type == types.A2A_REQUEST
+        ]
         ends = [e for e in events if e.type in (types.RUN_COMPLETED, types.RUN_FAILED)]
-        worked: set[str] = set()
+        trigger_ids: set[str] = set()
         for end in ends:
             triggers = end.value("triggers", tuple[str, ...], ())
             if REPLAYS in end.payload and len(triggers) == 1:  # spares a read of all channels
-                found += filter(None, [end.value("channel_id", str, "")])
+                channel_ids += filter(None, [end.value("channel_id", str, "")])
             else:
-                worked.update(triggers)
-        if worked:
-            found += [channel.id for channel in await self._of_requests(handle, worked)]
-        return [id for id in found if not any(request_id(id) in one.callers for one in inquiries)]
+                trigger_ids.update(triggers)
+        if trigger_ids:
+            channel_ids += [
+                channel.id for channel in await self._channels_of_requests(handle, trigger_ids)
+            ]
+        return [
+            id for id in channel_ids if not any(request_id(id) in one.callers for one in inquiries)
+        ]
 
-    async def _ended(
+    async def _channels_of_ended_inquiries(
         self, handle: str, inquiries: Sequence[Inquiry]
     ) -> list[tuple[Channel, Result]]:
         """Return each channel whose inquiry has ended, with the inquiry's result."""
@@ -174,20 +192,20 @@ class ReplyOutbox:
             (channel, one.result)
             for one in inquiries
             if one.result is not None
-            for channel in await self._of_inquiry(handle, one)
+            for channel in await self._channels_of_inquiry(handle, one)
         ]
 
-    async def _of_inquiry(self, handle: str, inquiry: Inquiry) -> list[Channel]:
+    async def _channels_of_inquiry(self, handle: str, inquiry: Inquiry) -> list[Channel]:
         """Return the channels of the questions that wait for this inquiry."""
         if inquiry.channel:
             stored = await self._channels.get(inquiry.channel)
             return [] if stored is None else [stored.channel]
         # Only a derived id can be that of a colleague's question. Without one, skip the read.
         if any(is_derived(id) and not is_named(id) for id in inquiry.callers):
-            return await self._of_requests(handle, inquiry.callers)
+            return await self._channels_of_requests(handle, inquiry.callers)
         return []
 
-    async def _of_requests(self, handle: str, ids: Collection[str]) -> list[Channel]:
+    async def _channels_of_requests(self, handle: str, ids: Collection[str]) -> list[Channel]:
         """Return the channels of the questions to `handle` whose request events have these ids."""
         channels = (stored.channel for stored in await self._channels.all())
         return [one for one in channels if one.target == handle and request_id(one.id) in ids]

@@ -23,9 +23,9 @@ ROWS: Final = StoreTable(
 )
 """The channels by id. The bucket has no expiry, because that would also remove open channels."""
 
-KEPT: Final = 1024
-KEPT_CHARS: Final = 4096
-"""How many of its own writes a store keeps in memory, and the most text that one may have."""
+MAX_CACHED: Final = 1024
+MAX_CACHED_CHARS: Final = 4096
+"""How many written channels are cached in memory, and the most text that one may have."""
 
 
 class StoredChannel(Struct, frozen=True):
@@ -38,12 +38,12 @@ class StoredChannel(Struct, frozen=True):
 class ChannelStore:
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._written: dict[str, StoredChannel] = {}  # by id; spares the next write a read
+        self._cached: dict[str, StoredChannel] = {}  # by id, so that the next write needs no read
 
     async def open(self, channel: Channel) -> tuple[Channel, bool]:
         """Create the record unless it exists. Returns it and whether this call created it."""
         row = await ROWS.claim(self._store, channel.id, channel)
-        self._keep(row.value, row.revision)
+        self._cache(row.value, row.revision)
         return row.value, row.written
 
     async def get(self, id: str) -> StoredChannel | None:
@@ -51,7 +51,7 @@ class ChannelStore:
         row = await ROWS.read(self._store, id) if is_channel_id(id) else None
         return None if row is None else StoredChannel(row.value, row.revision)
 
-    async def advance(self, id: str, *given: Input) -> tuple[Channel, bool]:
+    async def advance(self, id: str, *inputs: Input) -> tuple[Channel, bool]:
         """Apply inputs in one write. Returns the resulting channel and whether this changed it.
 
         Raises ReplyRefused if the channel refuses the input or does not exist.
@@ -59,36 +59,36 @@ class ChannelStore:
         if not is_channel_id(id):
             raise _no_channel(id)
         # Only a successful write proves that the kept channel is still the stored one.
-        if kept := self._written.pop(id, None):
+        if cached := self._cached.pop(id, None):
             with suppress(ReplyRefused):
-                after = reduce(step, given, kept.channel)
-                if after != kept.channel and (
-                    revision := await ROWS.try_write(self._store, id, after, kept.revision)
+                after = reduce(step, inputs, cached.channel)
+                if after != cached.channel and (
+                    revision := await ROWS.try_write(self._store, id, after, cached.revision)
                 ):
-                    self._keep(after, revision)
+                    self._cache(after, revision)
                     return after, True
 
         def apply(before: Channel | None) -> Channel:
             if before is None:
                 raise _no_channel(id)
-            return reduce(step, given, before)
+            return reduce(step, inputs, before)
 
         updated = await ROWS.change(self._store, id, apply, None)
         assert updated.value is not None
-        self._keep(updated.value, updated.revision)
+        self._cache(updated.value, updated.revision)
         return updated.value, updated.written
 
-    def _keep(self, channel: Channel, revision: int) -> None:
-        """Keep an unfinished channel of a consult, which may ask hundreds of colleagues at once."""
+    def _cache(self, channel: Channel, revision: int) -> None:
+        """Cache an open channel of `consult`, which may ask hundreds of colleagues at once."""
         chars = len(channel.brief) + (len(channel.reply.text) if channel.reply else 0)
-        if channel.answer_row is not None and not channel.announced and chars <= KEPT_CHARS:
-            self._written[channel.id] = StoredChannel(channel, revision)
-            if len(self._written) > KEPT:
-                del self._written[next(iter(self._written))]
+        if channel.answer_row is not None and not channel.announced and chars <= MAX_CACHED_CHARS:
+            self._cached[channel.id] = StoredChannel(channel, revision)
+            if len(self._cached) > MAX_CACHED:
+                del self._cached[next(iter(self._cached))]
 
-    async def advance_as_seen(self, stored: StoredChannel, given: Input) -> Channel | None:
+    async def advance_as_seen(self, stored: StoredChannel, input: Input) -> Channel | None:
         """Apply an input only if the channel is unchanged since it was read; else return None."""
-        after = step(stored.channel, given)
+        after = step(stored.channel, input)
         return (
             after if await ROWS.try_write(self._store, after.id, after, stored.revision) else None
         )

@@ -19,7 +19,7 @@ from crewlet.turns.context import NodeTurnContext, asker_of
 from crewlet.turns.contract.turn import Conversation, SeatView, Turn, state_of
 
 TIMEOUT_S: Final = 90.0
-KEPT_FOR_WORK: Final = 0.1
+MIN_BUDGET_SHARE: Final = 0.1
 """No request is made if a budget has less than this share left."""
 
 log = structlog.get_logger(__name__)
@@ -56,7 +56,7 @@ class Auxiliary:
         )
 
     async def has_room(self, handle: str) -> bool:
-        """Whether each budget of the seat has at least KEPT_FOR_WORK left. False if unknown."""
+        """Whether each budget of the seat has at least MIN_BUDGET_SHARE left. False if unknown."""
         company = self._host.company()
         path = () if (seat := company.seat(handle)) is None else seat.unit_path
         budgets = [one for one in company.budgets if one.covers(handle, path)]
@@ -64,7 +64,7 @@ class Auxiliary:
             usages = await self._budgets.usages(budgets)
         except StoreUnavailable, TimeoutError:
             return False
-        return all(one.free >= KEPT_FOR_WORK * one.limit.ceiling for one in usages)
+        return all(one.free >= MIN_BUDGET_SHARE * one.limit.ceiling for one in usages)
 
     async def ask(
         self,
@@ -100,20 +100,20 @@ class Auxiliary:
             chain = ModelChain([structs.replace(spec, endpoint=endpoint)])
             async with asyncio.timeout(TIMEOUT_S), chain.connected():
                 async with turn.phase(purpose, auxiliary=True):
-                    found = await chain.complete(turn, messages)
+                    reply = await chain.complete(turn, messages)
         except BudgetExhausted as error:
             return Answer(skipped="budget", reason=str(error))
         except (SeatBlocked, TimeoutError) as error:
-            found = ModelError("outage", str(error) or f"no answer within {TIMEOUT_S:.0f} s")
+            reply = ModelError("outage", str(error) or f"no answer within {TIMEOUT_S:.0f} s")
         spend = state_of(turn).spend() or Spend()
-        paid = Answer(cost_usd=spend.cost_usd, cost_guessed=spend.guessed_rounds > 0)
-        if not isinstance(found, ModelError) and found.finish_reason == "length":
+        with_cost = Answer(cost_usd=spend.cost_usd, cost_guessed=spend.guessed_rounds > 0)
+        if not isinstance(reply, ModelError) and reply.finish_reason == "length":
             cut = f"the answer was cut off at {limit} tokens; set `max_completion_tokens`"
-            found = ModelError("rejected", cut)
-        if isinstance(found, ModelError):
-            log.warning("auxiliary_model_failed", seat=handle, purpose=purpose, why=found.reason)
-            return structs.replace(paid, skipped="model", reason=found.reason)
-        return structs.replace(paid, text=found.text)
+            reply = ModelError("rejected", cut)
+        if isinstance(reply, ModelError):
+            log.warning("auxiliary_model_failed", seat=handle, purpose=purpose, why=reply.reason)
+            return structs.replace(with_cost, skipped="model", reason=reply.reason)
+        return structs.replace(with_cost, text=reply.text)
 
     def _turn(self, handle: str, about: Turn | None) -> Turn:
         """Return an empty turn for the request, because budgets and phases need one."""

@@ -1,4 +1,4 @@
-"""What a seat's last turns did, and the tool `recall`.
+"""Stores a summary (`Episode`) of each of a seat's last turns, which the tool `recall` searches.
 
 An episode may hold a stranger's text, so the node never adds one to a prompt by itself.
 """
@@ -24,7 +24,7 @@ from crewlet.turns.contract.turn import Turn
 MAX_EPISODES: Final = 200
 MAX_CHARS: Final = 500
 MAX_CALLS: Final = 30
-RECALLED: Final = 3
+MAX_RECALLED: Final = 3
 
 RECALL: Final = Tool(
     name="recall",
@@ -127,7 +127,7 @@ class Episodes:
             if not any(is_meant(handle, one) for is_meant in self._withheld.values())
         ]
         texts = (" ".join([e.conversation, e.input, e.answer, *e.calls]) for e in episodes)
-        found = [episodes[number] for number in ranked(texts, query)[:RECALLED]]
+        found = [episodes[number] for number in ranked(texts, query)[:MAX_RECALLED]]
         if (context := node_context(turn)) is not None:
             self._recalled.setdefault(context, []).extend((handle, one) for one in found)
         shown = (tagged("episode", one.origin_at(handle), described(one)) for one in found)

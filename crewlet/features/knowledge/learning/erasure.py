@@ -88,25 +88,25 @@ class MemoryEraser(Eraser):
 def without(scope: Scope, lesson: Lesson) -> Lesson:
     """Return the lesson without the versions that the erased conversation has made.
 
-    One kind of version is a *removal*, which ends the lesson and quotes its text. It is kept
+    A version that removes the lesson quotes its text. Such a version is kept
     without the erased text, because an earlier version would otherwise be active again.
     """
     own = (one for one in lesson.versions if _is_own(scope, lesson, one))
     texts = {one.text for one in own if _has_own_text(one)}
 
-    def goes(one: Version) -> bool:
+    def is_erased(one: Version) -> bool:
         """Whether the version is the conversation's, or a removal that quotes its text."""
         return _is_own(scope, lesson, one) or (not _has_own_text(one) and one.text in texts)
 
     versions = []
     for one in lesson.versions:
-        if not goes(one):
+        if not is_erased(one):
             versions.append(one)
         elif one.state == "removed" and not one.draft and versions:
             # The removal now quotes the last version that stays.
             versions.append(replace(one, text=versions[-1].text, quote=""))
     proposal = lesson.proposal
-    if proposal is not None and goes(proposal):
+    if proposal is not None and is_erased(proposal):
         proposal = None
     return replace(lesson, versions=tuple(versions), proposal=proposal)
 

@@ -6,7 +6,7 @@ All questions about an item are then comments, however the agent has asked them.
 from crewlet.agents.trust.insiders import from_insiders
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import AskRefused, StoreUnavailable
-from crewlet.features.supervision.board.board import Board
+from crewlet.features.supervision.board.board import MessageFilter
 from crewlet.features.work.tracker.requesters import people_to_ask
 from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.feature import Host
@@ -27,7 +27,7 @@ async def ask_on_item(host: Host, turn: Turn, key: str, question: str) -> str:
             return ""
         text = redacted_for_storage(question)
         new = AddComment(key=key, text=text, ask=people[0], mentions=people[1:])
-        if (await Board(host).detail(key)).has_open_question(handle, people[0], new.text):
+        if (await MessageFilter(host).detail(key)).has_open_question(handle, people[0], new.text):
             return people[0]  # a rerun, or the model repeats itself
         written = await host.state_logs.write(ADD_COMMENT, new, by=by)
     except LogRefusal as error:

@@ -17,7 +17,7 @@ from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.knowledge.learning.in_turn import TurnLessons
 from crewlet.features.knowledge.learning.teaching import may_teach
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.supervision.board.rules import PURGED, ROUTE, Cause, Rules, sentence_of
+from crewlet.features.supervision.board.rules import PURGED, ROUTE, Cause, Rules, describe_ending
 from crewlet.features.work.tracker.answers import ItemComments
 from crewlet.features.work.tracker.eligibility import ELIGIBILITY, Act, Eligibility, OfSeat
 from crewlet.features.work.tracker.lookup import note_id
@@ -48,11 +48,11 @@ from crewlet.turns.runs.events import ENDS
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import IllegalInput, Run, Used
 
-READ_AS_NOTE: Final = "the running turn has read this change"
+ALREADY_READ: Final = "the running turn has read this change"
 WITHDRAWN: Final = "withdrawn"
 
 
-class Board:
+class MessageFilter:
     """Reads items from the tracker, and applies `Rules` to a seat's messages and requests.
 
     Its reads raise CrewletError while the tracker or the store does not answer.
@@ -69,7 +69,10 @@ class Board:
         unknown = Eligibility(key=key, seat=seat, state="todo")
         try:
             answer = await self._host.state_logs.read(
-                ELIGIBILITY, OfSeat(key=key, seat=seat), surface="rest", freshness=self._at(level)
+                ELIGIBILITY,
+                OfSeat(key=key, seat=seat),
+                surface="rest",
+                freshness=self._freshness(level),
             )
         except Rejected as missing:
             if not missing.details.get("purged"):
@@ -83,54 +86,55 @@ class Board:
 
     async def detail(self, key: str) -> Detail:
         answer = await self._host.state_logs.read(
-            SHOW, Show(key=key), surface="rest", freshness=self._at("stale")
+            SHOW, Show(key=key), surface="rest", freshness=self._freshness("stale")
         )
         return answer.value
 
-    def _at(self, level: Level) -> Freshness:
+    def _freshness(self, level: Level) -> Freshness:
         return Freshness(level=level, min_position=self._host.state_logs.floors.of(STREAM))
 
     def _is_agent(self, name: str) -> bool:
         return is_agent(self._host.company(), name)
 
     async def cause_of(self, event: TurnEvent | Constituent, seat: str) -> Cause:
-        """Describe the event for the rules.
+        """Return why and when this event would make the seat work, as a `Cause`.
 
         The answer of a person or a colleague gets the time of its question, because it continues
         the work that asked. So if the item was closed after the question, the answer is overruled
         too.
         """
-        facts = event.metadata
+        metadata = event.metadata
         if event.type in ENDS:
-            run = await self._host.runs.find(seat, str(facts.get("run_id")))
+            run = await self._host.runs.find(seat, str(metadata.get("run_id")))
             return Cause(at=event.timestamp if run is None else run.opened_at)
         if event.type == types.A2A_MESSAGE:
-            asked = await ChannelStore(self._host.store).get(str(facts.get("channel_id")))
-            return Cause(at=event.timestamp if asked is None else asked.channel.opened_at)
+            stored = await ChannelStore(self._host.store).get(str(metadata.get("channel_id")))
+            return Cause(at=event.timestamp if stored is None else stored.channel.opened_at)
         if event.type != types.EXTERNAL_NOTIFICATION:
             return Cause(at=event.timestamp)
         if event.source != TRACKER:
-            found = Notification(
+            notification = Notification(
                 source=event.source,
                 event_type=event.event_type,
                 verdict="wake",
                 sender=event.sender,
-                metadata=facts,
+                metadata=metadata,
             )
-            act = act_in(found, self._host.company())
+            act = act_in(notification, self._host.company())
             by_person = act.person and act.is_talk
             return Cause(at=event.timestamp, reason=FOLLOWED, is_automatic=not by_person)
-        position = Position.parse(facts[POSITION])
+        position = Position.parse(metadata[POSITION])
         self._host.state_logs.raise_floor(position)
         return Cause(
             at=event.timestamp,
             position=packed(position),
-            reason=str(facts.get("reason")),
+            reason=str(metadata.get("reason")),
             sender=event.sender,
-            part=str(facts.get(PART, "")),
+            part=str(metadata.get(PART, "")),
             mentions=seat in map(str.lower, mentions(event.body)),
-            to_others=bool(facts.get("addressed")) and not event.addressed,
-            is_notice=facts.get("author_role") == SYSTEM and event.event_type.startswith("comment"),
+            to_others=bool(metadata.get("addressed")) and not event.addressed,
+            is_notice=metadata.get("author_role") == SYSTEM
+            and event.event_type.startswith("comment"),
         )
 
     async def skip_needless(self, work: PendingTurn, key: str) -> None:
@@ -138,8 +142,8 @@ class Board:
         seat = work.seat.handle
         causes = [await self.cause_of(whatever_of(event_of(one)), seat) for one in work.messages]
         rules = await self.rules(key, seat)
-        notes = [note_id(cause.position) for cause in causes]
-        read = await self._host.ledger.worked(seat, notes, work.partition.fence)
+        note_ids = [note_id(cause.position) for cause in causes]
+        read_notes = await self._host.ledger.worked(seat, note_ids, work.partition.fence)
         for message, cause in zip(work.messages, causes, strict=True):
             event = event_of(message)
             if not cause.position:  # the message is not a change in the tracker
@@ -148,16 +152,16 @@ class Board:
             if act := rules.overruling(cause):
                 # If an earlier attempt has begun the work, it gets a turn that stops at once. That
                 # turn keeps what was done.
-                why = "" if has_begun else sentence_of(act, key)
-            elif note_id(cause.position) in read and not rules.item.is_asked:
-                why = READ_AS_NOTE
+                why = "" if has_begun else describe_ending(act, key)
+            elif note_id(cause.position) in read_notes and not rules.item.is_asked:
+                why = ALREADY_READ
             else:
                 why = rules.why_needless(self._with_route(cause, event, seat))
             if rules.goal_to_ask_about and not (why or has_begun):
                 why = await self._ask_about_goal(rules, event)
             if why:
                 if rules.item.state != PURGED:
-                    await self._learn(work, message, key)
+                    await self._keep_lessons(work, message, key)
                 await skip_message(self._host, work, message, why)
 
     async def _ask_about_goal(self, rules: Rules, event: Event) -> str:
@@ -179,7 +183,7 @@ class Board:
                 raise StoreUnavailable(f"the broker did not confirm the question on {key}")
         return why
 
-    async def _learn(self, work: PendingTurn, message: ReceivedMessage, key: str) -> None:
+    async def _keep_lessons(self, work: PendingTurn, message: ReceivedMessage, key: str) -> None:
         """Keep the `remember:` lines of a message that gets no turn.
 
         A lesson is for all of the seat's work, so it counts whatever became of this item.
@@ -201,9 +205,13 @@ class Board:
         The rules skip more messages for FOLLOWED than for ROUTE. A seat must not miss what its
         routes ask for just because it also follows the item.
         """
-        found = event.value("notification", Notification, None)
+        notification = event.value("notification", Notification, None)
         routes = (route for route in self._host.company().routes if route.to == seat)
-        if cause.reason == FOLLOWED and found and any(matches(one, found) for one in routes):
+        if (
+            cause.reason == FOLLOWED
+            and notification
+            and any(matches(one, notification) for one in routes)
+        ):
             return replace(cause, reason=ROUTE)
         return cause
 
@@ -218,9 +226,9 @@ class Board:
 
     async def withdraw(self, run: Run, ending: Act, key: str) -> None:
         """End a request to a person, whose answer could no longer have an effect."""
-        why = sentence_of(ending, key)
+        why = describe_ending(ending, key)
         verdict = Verdict(answer="no", at=self._host.clock.now(), by=ending.by, is_withdrawal=True)
         with suppress(NoRun, IllegalInput):
             await self._host.runs.decide(run, verdict, f"The request was withdrawn: {why}.")
-            # Mark the verdict as used. If the work goes on later, the same call then asks anew.
+            # Use the refusal up. If the work resumes, the same tool call then opens a new request.
             await self._host.runs.apply(run, Used(WITHDRAWN, WITHDRAWN))

@@ -1,7 +1,7 @@
 """Adds the hooks that skip or stop a model's work on an item that was closed or reassigned.
 
-For example, if a person closes ENG-7 while an agent
-works on it, the agent's turn is stopped, and messages about ENG-7 may be skipped.
+For example, a person closes ENG-7 while an agent works on it. The agent's turn is stopped, and
+waiting messages about ENG-7 may be skipped.
 
 The other modules of this folder need the tracker, and are imported on first use.
 """
@@ -35,22 +35,22 @@ from crewlet.turns.runs.proposal import PLAN
 from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.state_machine import Run
 
-SWEEP_S: Final = 3.0
+SWEEP_EVERY_S: Final = 3.0
 
 
 async def setup_turns(host: Host) -> Parts:
     """Add the hook that watches an item while a turn works on it."""
-    return Parts(hooks=TurnHooks(wrap=(partial(_watch, host),)).only_for(_governs))
+    return Parts(hooks=TurnHooks(wrap=(partial(_watch, host),)).only_for(_applies_to))
 
 
 async def setup(host: Host) -> Parts:
     """Add the hook that skips needless messages, and the sweep that withdraws needless requests."""
-    hooks = TurnHooks(guards=(partial(_skip_needless, host),)).only_for(_governs)
-    sweep = Chore("board", partial(_sweep_requests, host), SWEEP_S, first_s=SWEEP_S)
+    hooks = TurnHooks(guards=(partial(_skip_needless, host),)).only_for(_applies_to)
+    sweep = Chore("board", partial(_sweep_requests, host), SWEEP_EVERY_S, first_s=SWEEP_EVERY_S)
     return Parts(hooks=hooks, chores=(sweep,), provides=(Answering(host),))
 
 
-def _governs(company: Company, handle: str, runs_model: bool = True) -> bool:
+def _applies_to(company: Company, handle: str, runs_model: bool = True) -> bool:
     """Whether these hooks apply to the seat: only to a model or an agent program, with a tracker.
 
     Other handlers get every event, and decide for themselves.
@@ -64,15 +64,15 @@ async def _watch(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:
     context = node_context(turn)
     if item is None or context is None:
         return await call(turn)
-    if not _governs(host.company(), turn.seat.handle, context.runs_model):
+    if not _applies_to(host.company(), turn.seat.handle, context.runs_model):
         return await call(turn)
     from crewlet.features.supervision.board.parts import wait_for_reasons
-    from crewlet.features.supervision.board.watch import Watch
+    from crewlet.features.supervision.board.watch import ItemWatch
 
     key = item.id if item.backend == TRACKER else await _item_of_branch(turn)
     if any(event.event_type == "item.unblocked" for event in turn.events):
         await wait_for_reasons(host, key)
-    return await (Watch(host, turn, context, key).run(call) if key else call(turn))
+    return await (ItemWatch(host, turn, context, key).run(call) if key else call(turn))
 
 
 async def _item_of_branch(turn: Turn) -> str:
@@ -104,18 +104,18 @@ async def _skip_needless(host: Host, work: PendingTurn) -> Defer | None:
     If the item cannot be read, return a `Defer`, so that the messages wait.
     """
     # An adopted turn is never skipped: its agent program still runs, and only the turn can end it.
-    if work.adopted_turn or not _governs(host.company(), work.seat.handle, work.runs_model):
+    if work.adopted_turn or not _applies_to(host.company(), work.seat.handle, work.runs_model):
         return None
     item = charge_of([whatever_of(event_of(message)) for message in work.messages]).work_item
     if item is None or item.backend != TRACKER:
         return None
-    from crewlet.features.supervision.board.board import Board
+    from crewlet.features.supervision.board.board import MessageFilter
 
     try:
-        await Board(host).skip_needless(work, item.id)
+        await MessageFilter(host).skip_needless(work, item.id)
     except CrewletError as error:
         defer = FreeDefer if is_leased(work.messages[0].delivery) else Defer
-        return defer(f"cannot read {item.id}: {error}", SWEEP_S)
+        return defer(f"cannot read {item.id}: {error}", SWEEP_EVERY_S)
     return None
 
 
@@ -126,17 +126,19 @@ async def _sweep_requests(host: Host) -> None:
     requests would stay in people's inboxes.
     """
     if host.company().projects:
-        await try_each(partial(_sweep, host, run) for run in host.runs.open_requests())
+        await try_each(
+            partial(_withdraw_if_needless, host, run) for run in host.runs.open_requests()
+        )
 
 
-async def _sweep(host: Host, run: Run) -> None:
+async def _withdraw_if_needless(host: Host, run: Run) -> None:
     """Withdraw the run's request if its item was closed or reassigned, on the seat's own node."""
     if run.request is None or host.fleet.owner_of(run.handle) != host.node_id:
         return
     # The features that ask for a merge or about a plan end those requests themselves.
-    if run.request.tool in (MERGE, PLAN) or not _governs(host.company(), run.handle):
+    if run.request.tool in (MERGE, PLAN) or not _applies_to(host.company(), run.handle):
         return
-    from crewlet.features.supervision.board.board import Board
+    from crewlet.features.supervision.board.board import MessageFilter
 
     if (item := run.origin.work_item) is not None and item.backend == TRACKER:
-        await Board(host).withdraw_if_overruled(run, item.id)
+        await MessageFilter(host).withdraw_if_overruled(run, item.id)

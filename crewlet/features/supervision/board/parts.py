@@ -13,7 +13,7 @@ from crewlet.errors import CrewletError
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.stalls.seats import states_of
 from crewlet.features.supervision.board import wording
-from crewlet.features.supervision.board.board import Board
+from crewlet.features.supervision.board.board import MessageFilter
 from crewlet.features.work.tracker.lookup import read_surroundings
 from crewlet.features.work.tracker.queries import Show
 from crewlet.features.work.tracker.reads.questions import SHOW
@@ -21,10 +21,10 @@ from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 
-ANSWER_S: Final = 120.0
+MAX_ANSWER_WAIT_S: Final = 120.0
 """An agent closes its part before it answers. The parent's turn waits this long for the answer."""
 
-LOOK_S: Final = 0.5
+POLL_S: Final = 0.5
 MAX_RESULTS: Final = 20
 
 
@@ -33,11 +33,11 @@ async def results(host: Host, key: str, closed: Sequence[str]) -> str:
 
     Raises LogRefusal, StoreUnavailable, and Rejected if the parent was purged.
     """
-    board = Board(host)
+    board = MessageFilter(host)
     children = (await board.detail(key)).children
     workers = {one.assignee for one in children if one.assignee and one.key in closed}
     with suppress(TimeoutError):
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(MAX_ANSWER_WAIT_S):
             await _until_answered(host, workers, {f"{TRACKER}:{part}" for part in closed})
     texts = []
     for part in dict.fromkeys(closed[-MAX_RESULTS:]):
@@ -56,10 +56,10 @@ async def wait_for_reasons(host: Host, key: str) -> None:
     with suppress(CrewletError, TimeoutError):  # the turn is then told that there is no reason
         around = await read_surroundings(host.state_logs, key)
         drops = around.drops if around else ()
-        if silent := [one for one in drops if one.turn and not one.reason]:
-            conversations = {f"{TRACKER}:{one.key}" for one in silent}
-            async with asyncio.timeout(ANSWER_S):
-                await _until_answered(host, {one.by for one in silent}, conversations)
+        if unexplained := [one for one in drops if one.turn and not one.reason]:
+            conversations = {f"{TRACKER}:{one.key}" for one in unexplained}
+            async with asyncio.timeout(MAX_ANSWER_WAIT_S):
+                await _until_answered(host, {one.by for one in unexplained}, conversations)
 
 
 async def _until_answered(host: Host, workers: set[str], conversations: set[str]) -> None:
@@ -68,4 +68,4 @@ async def _until_answered(host: Host, workers: set[str], conversations: set[str]
         seats = (await states_of(host, workers)).values()
         if all(conversations.isdisjoint(seat.conversations) for seat in seats):
             return
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)

@@ -1,5 +1,8 @@
 """Decides from an item's history whether a seat's work on it may begin or go on. No I/O.
 
+Two things are compared: a `Cause`, the change for which the seat was woken, and each `Act` in the
+item's history. An act that ends the work and is later than the cause overrules it.
+
 For example, ENG-7 is assigned to a seat, and a person drops it while that message still waits. The
 assignment would cause a turn. But the drop is later and has ended the work, so the turn is skipped.
 """
@@ -74,7 +77,7 @@ class Rules:
 
     @property
     def unheard_ending(self) -> Act | None:
-        """`ending`, unless the seat has finished a turn since."""
+        """The `ending` that the seat does not know of yet, as it has finished no turn since."""
         act = self.ending
         return act if act is not None and act.at >= self.item.worked_at else None
 
@@ -117,7 +120,7 @@ class Rules:
             return act
         # The pull request of an accepted item must still pass its CI.
         if act and cause.is_automatic and self.item.state != "done":
-            return act if self._still_bars(act, cause) else None
+            return act if self._still_blocks_wake(act, cause) else None
         if cause.reason != UNCLAIMED or self.item.assignee in ("", self.item.seat):
             return None
         # The seat was woken to take a free item, and that has been given to another seat since.
@@ -138,8 +141,8 @@ class Rules:
             return "" if is_awaited else "closing wakes only the seats that waited for the item"
         if self._is_written_to_assignee(cause):
             return ""
-        if (act := self.ending) and self._still_bars(act, cause):
-            return sentence_of(act, item.key)
+        if (act := self.ending) and self._still_blocks_wake(act, cause):
+            return describe_ending(act, item.key)
         if cause.part:
             return "" if item.state in OPEN_STATES else f"{item.key} is {item.state}"
         if self._is_report_to_follower(cause):
@@ -169,16 +172,20 @@ class Rules:
         is_new_task = not self._fields_by_person(cause).isdisjoint(("body", "state"))
         return (is_new_task and self.item.state != "review") or self.unheard_ending is not None
 
-    def _still_bars(self, ending: Act, cause: Cause) -> bool:
+    def _still_blocks_wake(self, ending: Act, cause: Cause) -> bool:
         """Whether `ending`, which came before `cause`, still keeps `cause` from waking the seat.
 
-        A stop lasts until a person's next act on the item. A reassignment bars only wakes as a
-        follower or as a taker of free items. A close bars wakes as a follower, and if a person
-        closed the item, also those that no person caused.
+        After a person has stopped the seat, nothing wakes it until a person acts on the item again.
+
+        After a reassignment, the seat is not woken merely because it follows the item, or to take a
+        free item.
+
+        After a closing, it is not woken as a follower. If a person has closed the item, only a
+        person's change or a route wakes it.
         """
         item = self.item
         if ending.field == STOPPED:
-            return all(act.position <= ending.position for act in self._requests_of_people())
+            return all(act.position <= ending.position for act in self._acts_but_stops())
         if ending.field == "assignee":
             return item.assignee != item.seat and cause.reason in (FOLLOWED, UNCLAIMED)
         if item.state in OPEN_STATES or cause.reason == ROUTE:
@@ -196,7 +203,7 @@ class Rules:
             return False
         return cause.sender == item.assignee and self.is_agent(cause.sender)
 
-    def _requests_of_people(self) -> list[Act]:
+    def _acts_but_stops(self) -> list[Act]:
         return [act for act in self.acts_of_people if act.field != STOPPED]
 
     def _is_written_to_assignee(self, cause: Cause) -> bool:
@@ -220,7 +227,7 @@ def _closes(act: Act) -> bool:
     return act.field == "state" and act.new not in OPEN_STATES
 
 
-def sentence_of(ending: Act, key: str) -> str:
+def describe_ending(ending: Act, key: str) -> str:
     """Say who ended the work, and how."""
     if ending.field == "state":
         return f"{ending.by} closed {key} as {ending.new}"

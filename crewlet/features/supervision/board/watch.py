@@ -21,8 +21,8 @@ from crewlet.errors import StoreUnavailable, TurnStopped
 from crewlet.features.knowledge.learning.teaching import may_teach
 from crewlet.features.supervision.board import leftovers, parts, wording
 from crewlet.features.supervision.board.asking import ask_on_item
-from crewlet.features.supervision.board.board import Board
-from crewlet.features.supervision.board.rules import Cause, Rules, sentence_of
+from crewlet.features.supervision.board.board import MessageFilter
+from crewlet.features.supervision.board.rules import Cause, Rules, describe_ending
 from crewlet.features.work.tracker.eligibility import STOPPED, Act
 from crewlet.features.work.tracker.lookup import note_id
 from crewlet.features.work.tracker.plans import PLAN, RELEASES
@@ -44,14 +44,14 @@ from crewlet.turns.contract.turn import Ack, Answered, Note, Outcome, Turn
 from crewlet.turns.hooks import Call
 from crewlet.turns.notes.inbox import NoteQueue
 
-LOOK_S: Final = 0.5
+POLL_S: Final = 0.5
 """How often the item is read between a turn's steps, as during a long command."""
 
-AGAIN_S: Final = 2.0
+RETRY_S: Final = 2.0
 """The wait before the turn is tried again if its item cannot be read."""
 
 
-class Watch:
+class ItemWatch:
     """Watches the item `key` during one attempt of a turn.
 
     An `Act` is one change in the item's history. A `Cause` describes the change behind one of the
@@ -61,7 +61,7 @@ class Watch:
 
     def __init__(self, host: Host, turn: Turn, context: NodeTurnContext, key: str) -> None:
         self._host = host
-        self._board = Board(host)
+        self._filter = MessageFilter(host)
         self._turn = turn
         self._context = context
         self._key = key
@@ -69,49 +69,53 @@ class Watch:
         # A colleague who was asked for help works for the seat that asked.
         self._is_help = not conversation_in(turn) and bool(turn.delegation_chain)
         self._for_seat = turn.delegation_chain[0] if self._is_help else self._handle
-        # A turn is "aside" if it helps a colleague, or is on a pull request. It is stopped with the
-        # item, but gets none of its comments.
+        # A turn that helps a colleague, or is on a pull request, is stopped with the item. But it
+        # gets none of the item's comments.
         is_on_item = turn.work_item is not None and turn.work_item.backend == TRACKER
-        self._is_aside = self._is_help or not is_on_item
+        self._gets_no_comments = self._is_help or not is_on_item
         self._causes: list[Cause] = []
         # Positions in the tracker's log: the item's last change before the turn, and the last
         # change that needs no further note.
-        self._began = 0
-        self._passed = 0
+        self._start_position = 0
+        self._forwarded_position = 0
         self._unread: list[Note] = []
         # For each unread note, the texts of its comments by their numbers.
         self._comments: dict[str, dict[str, str]] = {}
         self._ending: Act | None = None
-        self._looking = asyncio.Lock()
+        self._poll_lock = asyncio.Lock()
 
     async def run(self, call: Call) -> Outcome | Stopped:
         """Run the turn. If it is stopped, withdraw its requests where needed, and keep its work."""
         try:
             await self._begin()
         except (LogRefusal, Rejected, StoreUnavailable) as error:
-            return Interrupted(reason_of(f"cannot read {self._key}: {error}"), AGAIN_S)
-        outcome = await self._watched(call)
+            return Interrupted(reason_of(f"cannot read {self._key}: {error}"), RETRY_S)
+        outcome = await self._run_while_polling(call)
         by = self._host.turns.stopped_by(self._turn.turn_id)
         # A turn that has finished its work keeps its outcome, even if a stop came meanwhile.
         if outcome is not None and (not by or isinstance(outcome, Ack | Answered)):
             return outcome
-        why = sentence_of(self._ending, self._key) if self._ending else f"{by} stopped the turn"
+        why = describe_ending(self._ending, self._key) if self._ending else f"{by} stopped the turn"
         with suppress(StoreUnavailable):
             for run in self._host.runs.of(self._handle):
                 if self._ending and run.request and run.origin.turn_id == self._turn.turn_id:
-                    await self._board.withdraw(run, self._ending, self._key)
+                    await self._filter.withdraw(run, self._ending, self._key)
         await leftovers.keep_work(self._host, self._turn, why)
         return Stopped(by)
 
-    async def _watched(self, call: Call) -> Outcome | Stopped | None:
+    async def _run_while_polling(self, call: Call) -> Outcome | Stopped | None:
         """Run the turn while the item is polled.
 
         Return None if it was stopped before it had an outcome.
         """
         look = partial(self.look, exact=False)
-        chore = Chore(f"item-watch {self._handle}", look, LOOK_S, first_s=LOOK_S)
+        chore = Chore(f"item-watch {self._handle}", look, POLL_S, first_s=POLL_S)
         looking = self._host.chores.create_task(chore)
-        ask = None if self._is_aside else partial(ask_on_item, self._host, self._turn, self._key)
+        ask = (
+            None
+            if self._gets_no_comments
+            else partial(ask_on_item, self._host, self._turn, self._key)
+        )
         outcome = None
         try:
             with self._context.watched_by(self.look, ask), suppress(TurnStopped):
@@ -129,13 +133,13 @@ class Watch:
         If the work on the item has already been ended, stop the turn instead.
         """
         turn = self._turn
-        self._causes = [await self._board.cause_of(one, self._handle) for one in turn.events]
-        rules = await self._board.rules(self._key, self._for_seat)
-        self._began = rules.item.changed
-        self._passed = self._known_position(rules)
+        self._causes = [await self._filter.cause_of(one, self._handle) for one in turn.events]
+        rules = await self._filter.rules(self._key, self._for_seat)
+        self._start_position = rules.item.changed
+        self._forwarded_position = self._known_position(rules)
         if rules.ending and not self._is_help:
             await leftovers.end_earlier_turn(turn, self._context, rules.ending.at)
-        if self._stop_if_ended(rules) or self._is_aside:
+        if self._stop_if_ended(rules) or self._gets_no_comments:
             return
         events = [
             replace(event, addressed=event.addressed or rules.addresses(cause))
@@ -144,21 +148,21 @@ class Watch:
         ]
         digest = turn.digest if tuple(events) == turn.events else ""
         shown = digest or "\n".join(event.body for event in events)
-        if missed := await self._missed(rules, shown):
+        if missed := await self._missed_changes(rules, shown):
             events[-1] = replace(events[-1], body=f"{events[-1].body}\n\n{missed}")
             digest = digest and f"{digest}\n\n{missed}"
         addressed = any(event.addressed for event in events)
         changed = replace(turn, events=tuple(events), digest=digest, addressed=addressed)
         self._turn = changed.at(self._context)
 
-    async def _missed(self, rules: Rules, shown: str) -> str:
+    async def _missed_changes(self, rules: Rules, shown: str) -> str:
         """Return a text with the item's changes that the seat has missed, and its parts' results.
 
         `shown` is the text that the turn gets anyway. The result may be empty.
         """
         recap = ""
         if any(map(rules.needs_recap, self._causes)):
-            recap = wording.recap(rules, await self._board.detail(self._key), shown)
+            recap = wording.recap(rules, await self._filter.detail(self._key), shown)
         if closed := [cause.part for cause in self._causes if cause.part]:
             recap = f"{await parts.results(self._host, self._key, closed)}\n\n{recap}"
         return f"{recap}\n\n{wording.attachment_hint(shown + recap, self._key)}".strip()
@@ -169,25 +173,27 @@ class Watch:
         Later ones are passed as notes, also those made while the task waited for a long run or a
         retry.
         """
-        woken = max(cause.position for cause in self._causes) or self._began
-        answered = (act.position for act in rules.item.acts if act.at <= rules.item.worked_at)
-        return max([woken, *answered])
+        woken_at = max(cause.position for cause in self._causes) or self._start_position
+        before_last_turn = (
+            act.position for act in rules.item.acts if act.at <= rules.item.worked_at
+        )
+        return max([woken_at, *before_last_turn])
 
     async def look(self, exact: bool) -> None:
         """Read the item, and stop the turn or pass it the news. Raises StoreUnavailable and Fenced.
 
         With `exact`, the read sees every change that has been confirmed to its writer.
         """
-        async with self._looking:
+        async with self._poll_lock:
             if self._ending is not None:
                 return
             try:
                 await self._record_stop()
                 level: Level = "linearizable" if exact else "stale"
-                rules = await self._board.rules(self._key, self._for_seat, level)
-                if not self._stop_if_ended(rules) and not self._is_aside:
-                    await self._record_read()
-                    await self._pass_news(rules)
+                rules = await self._filter.rules(self._key, self._for_seat, level)
+                if not self._stop_if_ended(rules) and not self._gets_no_comments:
+                    await self._record_notes_as_read()
+                    await self._forward_changes(rules)
             except (LogRefusal, Rejected) as error:
                 raise StoreUnavailable(f"cannot read {self._key}: {error}") from error
 
@@ -199,19 +205,23 @@ class Watch:
         """
         turn_id = self._turn.turn_id
         # This includes what the seat itself does meanwhile in another turn, as in a chat.
-        during_turn = [act for act in rules.item.acts if act.position > self._began]
-        others = [] if self._is_aside else [act for act in during_turn if act.turn != turn_id]
-        self._ending = next(filter(rules.ends_work, others), None) or self._unheeded_wait(rules)
+        during_turn = [act for act in rules.item.acts if act.position > self._start_position]
+        others = (
+            [] if self._gets_no_comments else [act for act in during_turn if act.turn != turn_id]
+        )
+        self._ending = next(filter(rules.ends_work, others), None) or self._plan_wait_if_writing(
+            rules
+        )
         overruling = [rules.overruling(cause) for cause in self._causes]
         if self._ending is None and all(act and act.turn != turn_id for act in overruling):
             self._ending = overruling[-1]
         if self._ending and (running := self._host.turns.running(self._handle, turn_id)):
             self._host.turns.stop_turn(
-                running, self._ending.by, sentence_of(self._ending, self._key)
+                running, self._ending.by, describe_ending(self._ending, self._key)
             )
         return self._ending is not None
 
-    def _unheeded_wait(self, rules: Rules) -> Act | None:
+    def _plan_wait_if_writing(self, rules: Rules) -> Act | None:
         """Return the act since which the item waits for a plan's yes, if this turn can write.
 
         A program that has outlived its node still has the tools with which it was started.
@@ -227,7 +237,7 @@ class Watch:
         turn.
         """
         turn_id = self._turn.turn_id
-        if self._is_aside or not (by := self._host.turns.stopped_by(turn_id)):
+        if self._gets_no_comments or not (by := self._host.turns.stopped_by(turn_id)):
             return
         stop = UpdateItem(key=self._key, stopped=f"{self._handle} {turn_id}")
         author = operator(self._host.company(), by)
@@ -235,38 +245,45 @@ class Watch:
         if written.outcome == "unknown":
             raise StoreUnavailable(f"the broker did not confirm the stop of {self._key}")
 
-    async def _pass_news(self, rules: Rules) -> None:
+    async def _forward_changes(self, rules: Rules) -> None:
         """Pass each new write of a person to the turn, as one note."""
         # A yes to a plan needs a turn of its own, which has all tools.
-        yeses = {x.position for x in rules.item.acts if x.field == PLAN and x.new in RELEASES}
+        plan_approvals = {
+            x.position for x in rules.item.acts if x.field == PLAN and x.new in RELEASES
+        }
         acts = [act for act in rules.acts_of_people if act.field not in (STOPPED, PLAN)]
-        news = [act for act in acts if act.position > self._passed and act.position not in yeses]
+        new_acts = [
+            act
+            for act in acts
+            if act.position > self._forwarded_position and act.position not in plan_approvals
+        ]
         session = self._context.state.session
-        if not news or session is None or not self._context.state.phases:
+        if not new_acts or session is None or not self._context.state.phases:
             return  # before its first phase, the handler has not opened the log
-        ids = [note_id(act.position) for act in news]
-        read = await self._host.ledger.worked(self._handle, ids, self._context.fence)
-        item = await self._board.detail(self._key)
+        ids = [note_id(act.position) for act in new_acts]
+        already_read = await self._host.ledger.worked(self._handle, ids, self._context.fence)
+        item = await self._filter.detail(self._key)
         # Mark the turn as exposed to outside text, so that what it learns is not trusted blindly.
         # The history cannot tell a person from their assistant.
         await session.log.set_note(EXPOSED, "1")
-        for position, group in groupby(news, lambda act: act.position):
+        for position, group in groupby(new_acts, lambda act: act.position):
             write = list(group)
             by_person = await self._is_by_person(position)
             text = wording.note_about(write, item, self._handle, by_person=bool(by_person))
             note = Note(id=note_id(position), text=text, by=write[0].by, sent_at=write[0].at)
-            if note.id not in read:
+            if note.id not in already_read:
                 if not self._notes().add(note):
                     # The queue of notes is full. This one is passed once the turn has read the
                     # earlier ones.
                     return
-                # Two kinds of write must still get their own turn, and so are never marked as read:
-                # one with `remember:`, and a comment whose author this node cannot tell.
+                # Two kinds of write must still get their own turn, and so never count as read: one
+                # with `remember:`, and a comment of which this node cannot tell whether a person
+                # typed it.
                 is_doubtful = by_person is None and any(act.field == "comment" for act in write)
                 if not (may_teach(text) or is_doubtful):
                     self._unread.append(note)
                     self._comments[note.id] = _comments_of(write, item) if by_person else {}
-            self._passed = position
+            self._forwarded_position = position
 
     async def _is_by_person(self, at: int) -> bool | None:
         """Whether a person typed the write at this position; None if this node cannot tell."""
@@ -279,7 +296,7 @@ class Watch:
             return None
         return by.role == OPERATOR and not (by.guest or by.assistant or by.machine)
 
-    async def _record_read(self) -> None:
+    async def _record_notes_as_read(self) -> None:
         """Mark the changes that the turn has read as notes as handled, so that they start no turn.
 
         This is done only if the turn is addressed, and so will answer.

@@ -11,7 +11,7 @@ from crewlet.agents.prompt import as_data
 from crewlet.common.wording import with_work
 from crewlet.features.landing.checks.machine.hint import TAG_PREFIX
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.supervision.board.rules import Rules, sentence_of
+from crewlet.features.supervision.board.rules import Rules, describe_ending
 from crewlet.features.work.tracker.eligibility import Act
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.results import CommentView, Detail
@@ -22,7 +22,7 @@ from crewlet.sources.native import NODE
 
 MAX_CHARS: Final = 8000
 MAX_COMMENTS: Final = 10
-MAX_RESULT: Final = 4
+MAX_RESULT_COMMENTS: Final = 4
 """How many comments of a closed part its parent reads: of its assignee, and again of others."""
 
 
@@ -71,10 +71,10 @@ def _with_fence(comment: str) -> str:
 
     Others may have written its quotations and code blocks, so those appear only inside a fence.
     """
-    words = own_words(comment)
-    if words == comment.strip():
+    own_text = own_words(comment)
+    if own_text == comment.strip():
         return comment
-    return f"{words}\nMy whole comment, with what it quotes:\n{as_data(comment)}".lstrip()
+    return f"{own_text}\nMy whole comment, with what it quotes:\n{as_data(comment)}".lstrip()
 
 
 def recap(rules: Rules, item: Detail, shown: str) -> str:
@@ -84,7 +84,7 @@ def recap(rules: Rules, item: Detail, shown: str) -> str:
     """
     parts = []
     if ending := rules.unheard_ending:
-        parts.append(f"At {ending.at:%Y-%m-%d %H:%M} UTC {sentence_of(ending, item.key)}.")
+        parts.append(f"At {ending.at:%Y-%m-%d %H:%M} UTC {describe_ending(ending, item.key)}.")
         if item.state not in OPEN_STATES or item.assignee != rules.item.seat:
             parts.append("Do not go on with your earlier work on it. Do only what is asked now.")
     if goal := rules.item.dropped_goal:
@@ -112,9 +112,9 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
     first = _start_of_result(
         part, unposted_landing.source.origin.turn_id if unposted_landing else ""
     )
-    last = [one for one in part.comments if one.number >= first]
+    since_start = [one for one in part.comments if one.number >= first]
     # The node posts an agent's notices under its name, without a turn.
-    comments = [one for one in last if one.turn or one.by != part.assignee or not first]
+    comments = [one for one in since_start if one.turn or one.by != part.assignee or not first]
     # Drop the node's hints on how to merge the part. They are out of date now that it is closed.
     comments = [one for one in comments if not _is_hint(one)]
     unposted = []
@@ -124,10 +124,13 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
         if not any(_has_answer(one, unposted_landing) for one in comments):
             seat = unposted_landing.seat
             unposted = [f"The last answer of {seat} on {part.key} was not posted:\n{answer}"]
-    its_own = [one for one in comments if one.by == part.assignee]
+    of_assignee = [one for one in comments if one.by == part.assignee]
     others = [one for one in comments if one.by != part.assignee]
-    kept = sorted(its_own[-MAX_RESULT:] + others[-MAX_RESULT:], key=lambda one: one.number)
-    texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in kept]
+    selected = sorted(
+        of_assignee[-MAX_RESULT_COMMENTS:] + others[-MAX_RESULT_COMMENTS:],
+        key=lambda one: one.number,
+    )
+    texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in selected]
     return "\n\n".join(texts + unposted) or f"{part.key} has no comment with a result."
 
 
@@ -178,23 +181,28 @@ def _is_remark(comment: CommentView, seat: str) -> bool:
     return bool(comment.turn or named) and not comment.choice and seat not in named
 
 
-def _has_answer(comment: CommentView, row: Landing) -> bool:
+def _has_answer(comment: CommentView, landing: Landing) -> bool:
     """Whether the comment is the posted answer of the landing's turn.
 
     Such a comment begins with the node's line in backticks, which names the commit.
     """
-    is_of_turn = comment.turn == row.source.origin.turn_id
-    return is_of_turn and comment.text.startswith("`") and row.head[:7] in comment.text
+    is_of_turn = comment.turn == landing.source.origin.turn_id
+    return is_of_turn and comment.text.startswith("`") and landing.head[:7] in comment.text
 
 
-def _is_about_older_commit(comment: CommentView, row: Landing) -> bool:
+def _is_about_older_commit(comment: CommentView, landing: Landing) -> bool:
     """Whether the comment is an earlier turn's answer, about another commit than the landing's.
 
     A comment has no field for its commit, but the node's line above a posted answer names it.
     """
-    is_earlier = comment.by == row.seat and comment.turn != row.source.origin.turn_id
+    is_earlier = comment.by == landing.seat and comment.turn != landing.source.origin.turn_id
     is_answer = comment.text.startswith("`")
-    return is_earlier and is_answer and bool(row.work.files) and row.head[:7] not in comment.text
+    return (
+        is_earlier
+        and is_answer
+        and bool(landing.work.files)
+        and landing.head[:7] not in comment.text
+    )
 
 
 def _is_hint(comment: CommentView) -> bool:

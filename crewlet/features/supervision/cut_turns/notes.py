@@ -34,7 +34,11 @@ class EarlierNotes:
         return await call(turn)
 
     def on_event(self, topic: str, event: Event) -> None:
-        """Forget a note that was read or has expired, and tell people of an expired one."""
+        """Delete a stored note once it was read or has expired.
+
+        An expired note gets a row in the report, so that its sender learns that no turn has read
+        it.
+        """
         if event.type != types.AGENT_TURN_STEERED:
             return
         handle = event.value("agent_role", str, "")

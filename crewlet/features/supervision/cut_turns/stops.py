@@ -24,9 +24,9 @@ class EarlierStops:
     def __init__(self, host: Host) -> None:
         self._host = host
         # By handle: the fence under which the seat's stops were read, and those stops.
-        self._read: dict[str, tuple[object, list[Stop]]] = {}
+        self._stops_by_seat: dict[str, tuple[object, list[Stop]]] = {}
         # By handle and message id: the stop that `guard` has found and `wrap` must apply.
-        self._due: dict[tuple[str, str], Stop] = {}
+        self._stop_by_message: dict[tuple[str, str], Stop] = {}
 
     async def guard(self, work: PendingTurn) -> Defer | None:
         """Before a turn, note which of its messages were stopped, and postpone the others.
@@ -41,7 +41,7 @@ class EarlierStops:
         for stop in stops:
             if any(map(stop.covers, work.messages)):
                 work.postpone([one.id for one in work.messages if not stop.covers(one)])
-                self._due |= {(handle, one.id): stop for one in work.messages}
+                self._stop_by_message |= {(handle, one.id): stop for one in work.messages}
                 break
         return None
 
@@ -52,7 +52,7 @@ class EarlierStops:
         and stops before its first step. Any other handler is not called.
         """
         handle = turn.seat.handle
-        found = [self._due.pop((handle, event.id), None) for event in turn.events]
+        found = [self._stop_by_message.pop((handle, event.id), None) for event in turn.events]
         running = self._host.turns.running(handle, turn.turn_id)
         if (stop := next(filter(None, found), None)) is None or running is None:
             return await call(turn)
@@ -60,10 +60,10 @@ class EarlierStops:
         return await call(turn) if self._host.is_agent_or_program(handle) else Stopped(stop.by)
 
     async def retire(self, handle: str) -> None:
-        self._read.pop(handle, None)
+        self._stops_by_seat.pop(handle, None)
         await STOPS.delete(self._host.store, handle)
 
     async def _stops_of(self, handle: str, fence: object) -> list[Stop]:
-        if handle not in self._read or self._read[handle][0] != fence:
-            self._read[handle] = fence, await STOPS.get(self._host.store, handle) or []
-        return self._read[handle][1]
+        if handle not in self._stops_by_seat or self._stops_by_seat[handle][0] != fence:
+            self._stops_by_seat[handle] = fence, await STOPS.get(self._host.store, handle) or []
+        return self._stops_by_seat[handle][1]

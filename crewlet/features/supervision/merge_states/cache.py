@@ -1,5 +1,7 @@
 """Keeps each item's merge state until a record that it was read from changes.
 
+An item's merge state says whether its work merges by itself, will ask a person, or is held.
+
 Reading a state takes many times longer than listing the item. No merge depends on this cache: the
 node reads a lineage afresh before each one.
 """
@@ -12,7 +14,7 @@ from typing import Final
 from crewlet.broker.coordination.store import Entry
 from crewlet.features.landing.checks.storage.acts import ON_ITEMS
 from crewlet.features.landing.checks.storage.landings import BY_BRANCH, LandingStore
-from crewlet.features.supervision.merge_states.reading import Reading, WatchedRows, read_states
+from crewlet.features.supervision.merge_states.reading import StateReading, WatchedRows, read_states
 from crewlet.features.work.tracker.reads.affected import AFFECTED, Since
 from crewlet.features.work.tracker.reads.ancestry import OPEN_ITEMS, listed_by
 from crewlet.features.work.tracker.schema import STREAM
@@ -22,15 +24,15 @@ from crewlet.storage.statelog.answers import Freshness
 MAX_ITEMS: Final = 5000
 """The most states that are kept, and the most open items among which an act's effect is sought."""
 
-BATCH: Final = 500
+BATCH_SIZE: Final = 500
 """How many items are read at once, so that a read which runs out of time has kept something."""
 
 MAX_CHANGED: Final = 10_000
 """If more records change between two reads, all states are read anew."""
 
-OLD_S: Final = 60.0
-RENEWED: Final = 5
-"""Each read renews this many states that are older than OLD_S.
+REFRESH_AFTER_S: Final = 60.0
+REFRESHED_PER_READ: Final = 5
+"""Each read renews this many states that are older than REFRESH_AFTER_S.
 
 That catches up with what is not watched, such as a waiting message from another node.
 """
@@ -46,14 +48,14 @@ class StateCache:
         self._has_changed = changed
         self._host = host
         self._lock = asyncio.Lock()
-        self._readings: dict[str, Reading] = {}
+        self._readings: dict[str, StateReading] = {}
         self._read_at: dict[str, float] = {}  # the oldest first
         self._changed: set[str] = set()
         self._position = 0
         self._settings: object = None
         self.watched = WatchedRows()
         self._buckets: set[str] = set()
-        self._heard: set[str] | None = set()
+        self._changed_while_loading: set[str] | None = set()
         """The branches that have changed while the open ones are first read. None after that."""
 
     def note_change(self, source: str) -> None:
@@ -72,24 +74,26 @@ class StateCache:
     def forget(self) -> None:
         self._settings = None
 
-    async def of_all(self) -> dict[str, Reading]:
+    async def of_all(self) -> dict[str, StateReading]:
         return await self.of((await listed_by(self._host.state_logs, OPEN_ITEMS))[:MAX_ITEMS])
 
-    async def of(self, keys: Sequence[str]) -> dict[str, Reading]:
+    async def of(self, keys: Sequence[str]) -> dict[str, StateReading]:
         async with self._lock:
             await self._watch()
             await self._drop_outdated()
-            wanted = [key for key in keys if key not in self._readings] or self._old(keys)
-            for batch in batched(wanted, BATCH, strict=False):
+            wanted = [key for key in keys if key not in self._readings] or self._due_for_refresh(
+                keys
+            )
+            for batch in batched(wanted, BATCH_SIZE, strict=False):
                 await read_states(self._host, batch, self._keep, watched=self.watched)
             return {key: self._readings[key] for key in keys if key in self._readings}
 
-    def _old(self, keys: Sequence[str]) -> list[str]:
-        before = self._host.clock.monotonic() - OLD_S
+    def _due_for_refresh(self, keys: Sequence[str]) -> list[str]:
+        before = self._host.clock.monotonic() - REFRESH_AFTER_S
         old = (key for key in keys if self._read_at[key] < before)
-        return sorted(old, key=self._read_at.__getitem__)[:RENEWED]
+        return sorted(old, key=self._read_at.__getitem__)[:REFRESHED_PER_READ]
 
-    def _keep(self, key: str, reading: Reading) -> None:
+    def _keep(self, key: str, reading: StateReading) -> None:
         self._drop(key)
         self._readings[key] = reading
         self._read_at[key] = self._host.clock.monotonic()
@@ -114,31 +118,33 @@ class StateCache:
                 self._drop(key)
 
     async def _watch(self) -> None:
-        """Begin to hear of changed acts and branches, on whichever node they are written."""
-        for bucket, prefix, hear in (
-            (ON_ITEMS.bucket, "", self._hear_acts),
-            (BY_BRANCH.bucket, BY_BRANCH.stored_key(), self._hear_branch),
+        """Begin to watch the stored acts and landings, on whichever node they are written."""
+        for bucket, prefix, on_entry in (
+            (ON_ITEMS.bucket, "", self._on_acts_row),
+            (BY_BRANCH.bucket, BY_BRANCH.stored_key(), self._on_landing_row),
         ):
             if bucket.name not in self._buckets:
-                watch = await self._host.store.watch(bucket, prefix, hear)
+                watch = await self._host.store.watch(bucket, prefix, on_entry)
                 self._host.closers.push_async_callback(watch.close)
                 self._buckets.add(bucket.name)
-        if self._heard is not None:
+        if self._changed_while_loading is not None:
             landings = await LandingStore(self._host.store).open()
-            self.watched.branches |= {one.id: one for one in landings if one.id not in self._heard}
-            self._heard = None
+            self.watched.branches |= {
+                one.id: one for one in landings if one.id not in self._changed_while_loading
+            }
+            self._changed_while_loading = None
 
-    def _hear_acts(self, entry: Entry) -> None:
+    def _on_acts_row(self, entry: Entry) -> None:
         self.note_row(entry.key)
         if entry.gone:
             self.watched.keys.discard(entry.key)
 
-    def _hear_branch(self, entry: Entry) -> None:
+    def _on_landing_row(self, entry: Entry) -> None:
         # A watch begins with all stored rows. Most have ended, so those are not decoded.
         if BY_BRANCH.bucket.name not in self._buckets or not (id := BY_BRANCH.key_in(entry.key)):
             return
-        if self._heard is not None:
-            self._heard.add(id)
+        if self._changed_while_loading is not None:
+            self._changed_while_loading.add(id)
         old = self.watched.branches.pop(id, None)
         new = None if entry.gone else BY_BRANCH.if_readable(self._host.store, entry)
         if new and new.value.is_open:

@@ -1,11 +1,11 @@
-"""Says how an act has changed the merge states of items. No I/O."""
+"""Tells a person which items now merge by themselves, ask or are held after their act. No I/O."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from crewlet.features.supervision.merge_states.reading import Reading
+from crewlet.features.supervision.merge_states.reading import StateReading
 
-NAMED_ITEMS: Final = 10
+MAX_LISTED_KEYS: Final = 10
 """The most keys that one sentence lists."""
 
 NOT_IN_TASK: Final = (
@@ -24,7 +24,7 @@ _STAYS: Final = {
 }
 
 
-def effect_of(before: Mapping[str, Reading], after: Mapping[str, Reading]) -> str:
+def effect_of(before: Mapping[str, StateReading], after: Mapping[str, StateReading]) -> str:
     """Name the items whose state has changed, and those that a new `automerge` has not freed.
 
     The text has only keys and fixed words, so it may be posted where strangers read. It may be ''.
@@ -44,9 +44,9 @@ def effect_of(before: Mapping[str, Reading], after: Mapping[str, Reading]) -> st
         if old.automerge and not new.automerge:
             ended.append(key)
     sentences = [
-        f"{_listed(keys)} {words[len(keys) > 1]}."
+        f"{_listed(keys)} {phrases[len(keys) > 1]}."
         for wording, found in ((_BECOMES, becomes), (_STAYS, stays))
-        for state, words in wording.items()
+        for state, phrases in wording.items()
         if (keys := found[state])
     ]
     if ended:
@@ -58,7 +58,7 @@ def no_such_items(keys: Sequence[str]) -> str:
     return f"That has not refused {_listed(keys)}: no open item has that key."
 
 
-def _automerges(reading: Reading) -> set[str]:
+def _automerges(reading: StateReading) -> set[str]:
     return {one.id for one in reading.acts if one.effect == "automerge"}
 
 
@@ -68,6 +68,6 @@ def _by_number(key: str) -> tuple[str, int]:
 
 
 def _listed(keys: Sequence[str]) -> str:
-    if (more := len(keys) - NAMED_ITEMS) > 0:
-        return f"{', '.join(keys[:NAMED_ITEMS])} and {more} more"
+    if (more := len(keys) - MAX_LISTED_KEYS) > 0:
+        return f"{', '.join(keys[:MAX_LISTED_KEYS])} and {more} more"
     return f"{', '.join(keys[:-1])} and {keys[-1]}" if len(keys) > 1 else keys[0]

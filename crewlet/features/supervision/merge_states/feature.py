@@ -1,4 +1,8 @@
-"""Adds the merge states of items to a node. The rest of this package is imported on first use."""
+"""Adds the merge states of items to a node. The rest of this package is imported on first use.
+
+An item's merge state says whether its work merges by itself, will ask a person, or is held. Lists
+and the board show it, and a person is told when their act changes it.
+"""
 
 import asyncio
 from collections import deque
@@ -28,7 +32,7 @@ from crewlet.storage.statelog.envelope import OPERATOR
 from crewlet.storage.statelog.refusals import LogRefusal
 
 if TYPE_CHECKING:
-    from crewlet.features.supervision.merge_states.service import States
+    from crewlet.features.supervision.merge_states.service import MergeStateService
 
 CATCH_UP_S: Final = 10.0
 """How long after a change a node that has shown states reads them again, in the background.
@@ -39,13 +43,13 @@ Otherwise the first list in the morning would pay for all changes of the night.
 MANY_ITEMS: Final = 50
 """With more open items, all states are read right after a start or a revision.
 
-A list reads fewer too quickly for anyone to notice.
+With fewer, the first list reads them so quickly that no person notices.
 """
 
-REVISED_S: Final = 0.1
+AFTER_REVISION_S: Final = 0.1
 """The wait before that read, in which the node's other parts take up the revision."""
 
-REMEMBERED: Final = 100
+MAX_REMEMBERED_MESSAGES: Final = 100
 """How many messages are remembered, so that one which wakes several seats gets one notice."""
 
 
@@ -53,21 +57,21 @@ class NodeStates(MergeStates):
     def __init__(self, host: Host) -> None:
         self._host = host
         self._recorder = host.use(Recorder)
-        self._states: States | None = None
+        self._states: MergeStateService | None = None
         self.changed = asyncio.Event()
         self.revised = asyncio.Event()
         self._posting = BackgroundRetrier("merge-effect", host.closers)
-        self._answered: deque[str] = deque(maxlen=REMEMBERED)
+        self._answered: deque[str] = deque(maxlen=MAX_REMEMBERED_MESSAGES)
 
-    def _in_use(self) -> States | None:
+    def _in_use(self) -> MergeStateService | None:
         """Return the service, or None if the company has no tracker or merges nothing."""
         has_tracker = any(one.name == TRACKER for one in self._host.state_logs.domains())
         if not (has_tracker and self._host.company().has_merges):
             return None
         if self._states is None:
-            from crewlet.features.supervision.merge_states.service import States
+            from crewlet.features.supervision.merge_states.service import MergeStateService
 
-            self._states = States(self._host, self.changed)
+            self._states = MergeStateService(self._host, self.changed)
             # A watch would report this node's own writes only after the command has returned.
             self._recorder.listeners.append(self._states.cache.note_row)
         return self._states
@@ -123,8 +127,10 @@ class NodeStates(MergeStates):
         act = act_of(event, company, if_said=True) if event.source in CHATS else None
         if act is None or not act.person or act.id in self._answered:
             return
-        may_bear = self._has_work(seat, conversation) or mentions.keys_in(event, seat, company)
-        if (may_bear or AUTOMERGE in act.said) and (states := self._in_use()):
+        may_affect_work = self._has_work(seat, conversation) or mentions.keys_in(
+            event, seat, company
+        )
+        if (may_affect_work or AUTOMERGE in act.said) and (states := self._in_use()):
             from crewlet.features.supervision.merge_states import notices
 
             self._answered.append(act.id)
@@ -147,7 +153,13 @@ async def setup(host: Host) -> Parts:
     host.use(WakeSingleton).listen_to(TRACKER, states.hear_change)
     chores = (
         Chore("merge-states", states.catch_up, None, wake=states.changed, linger_s=CATCH_UP_S),
-        Chore("all-merge-states", states.read_ahead, None, wake=states.revised, linger_s=REVISED_S),
+        Chore(
+            "all-merge-states",
+            states.read_ahead,
+            None,
+            wake=states.revised,
+            linger_s=AFTER_REVISION_S,
+        ),
     )
     return Parts(
         chores=chores, follow=(states.follow,), listeners=(states.hear_message,), provides=(states,)

@@ -12,7 +12,7 @@ from crewlet.features.approvals.names import own_names_in
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.outbound import Poster
-from crewlet.features.supervision.merge_states.service import States
+from crewlet.features.supervision.merge_states.service import MergeStateService
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.framework.feature import Host
 from crewlet.inbound import acts
@@ -21,11 +21,17 @@ from crewlet.sources.native import TRACKER, Delivery
 from crewlet.storage.statelog.operation_id import derived_op_id
 
 
-async def in_chat(host: Host, states: States, seat: str, event: Event, message: acts.Act) -> None:
+async def in_chat(
+    host: Host, states: MergeStateService, seat: str, event: Event, message: acts.Act
+) -> None:
     """Reply to a person's message, which `event` brings to the seat."""
-    found = event.value("notification", Notification, None)
+    notification = event.value("notification", Notification, None)
     poster = host.find(Poster)
-    if found is None or poster is None or not poster.can_post(seat, found.conversation_identity):
+    if (
+        notification is None
+        or poster is None
+        or not poster.can_post(seat, notification.conversation_identity)
+    ):
         return
     # Each seat that the message wakes has an event of its own, and all have its time.
     sent = (message.person, event.timestamp)
@@ -35,11 +41,11 @@ async def in_chat(host: Host, states: States, seat: str, event: Event, message: 
     ):
         text = f"That has not set automerge: {why}. {text}".strip()
     if text:
-        conversation, partition = found.conversation_identity, found.partition_key
+        conversation, partition = notification.conversation_identity, notification.partition_key
         await poster.post(seat, conversation, text, key=f"effect {event.id}", partition=partition)
 
 
-async def on_forge(host: Host, states: States, delivery: Delivery) -> None:
+async def on_forge(host: Host, states: MergeStateService, delivery: Delivery) -> None:
     """Reply on the item to a post that was copied from a forge. The forge gets that reply.
 
     Raises LogRefusal and Rejected.

@@ -1,4 +1,7 @@
-"""Reads the merge state of items, and notes which records each state was read from."""
+"""Reads the merge state of items, and notes which records each state was read from.
+
+An item's merge state says whether its work merges by itself, will ask a person, or is held.
+"""
 
 import asyncio
 from collections import defaultdict
@@ -27,11 +30,11 @@ from crewlet.framework.feature import Host
 from crewlet.framework.merge_states import MergeState
 from crewlet.storage.statelog.domain import Rejected
 
-FEW: Final = 20
+MAX_SINGLE_READS: Final = 20
 """For more items than this, each table is read once as a whole, and not row by row."""
 
 
-class Reading(Struct, frozen=True):
+class StateReading(Struct, frozen=True):
     """What was read of one item. `state` is None if it is closed, or no seat could merge its work.
 
     - `acts` are people's acts in its lineage, without their texts.
@@ -53,7 +56,7 @@ class WatchedRows(Struct):
     branches: dict[str, Landing] = field(default_factory=dict)
 
 
-class _NotedSources(ReadCache):
+class _TrackingCache(ReadCache):
     """Adds to `noted` each item and row that is asked for, also a row that does not exist."""
 
     def __init__(self, host: Host, watched: WatchedRows | None) -> None:
@@ -81,7 +84,7 @@ class _NotedSources(ReadCache):
 async def read_states(
     host: Host,
     keys: Sequence[str],
-    keep: Callable[[str, Reading], None],
+    keep: Callable[[str, StateReading], None],
     without: Callable[[Act], bool] | None = None,
     watched: WatchedRows | None = None,
 ) -> None:
@@ -89,8 +92,8 @@ async def read_states(
 
     The acts that match `without` are left out, which gives the state before them.
     """
-    reads, store = _NotedSources(host, watched), LandingStore(host.store)
-    await (reads.preload(keys) if len(keys) > FEW else reads.load_ancestries(keys))
+    reads, store = _TrackingCache(host, watched), LandingStore(host.store)
+    await (reads.preload(keys) if len(keys) > MAX_SINGLE_READS else reads.load_ancestries(keys))
     open_landings: dict[str, list[Landing]] = defaultdict(list)
     for landing in watched.branches.values() if watched else ():
         for one in landing.items:
@@ -101,15 +104,15 @@ async def read_states(
             item = (await reads.ancestry(key))[0]
             landings = open_landings[item.id] if watched else await store.of_item(item.id)
             keep(key, await _reading(reads, item, landing_for(host, item, landings), without))
-        if number % FEW == 0:
+        if number % MAX_SINGLE_READS == 0:
             await asyncio.sleep(0)  # preloaded reads never wait, and would hold up the node
 
 
 async def _reading(
-    reads: _NotedSources, item: TracedItem, landing: Landing, without: Callable[[Act], bool] | None
-) -> Reading:
+    reads: _TrackingCache, item: TracedItem, landing: Landing, without: Callable[[Act], bool] | None
+) -> StateReading:
     if not (item.is_open and landing.seat):
-        return Reading(None, reads=frozenset(reads.noted))
+        return StateReading(None, reads=frozenset(reads.noted))
     lineage = await LineageReader(reads, landing).read()
     if without is not None:
         lineage = replace(lineage, acts=tuple(one for one in lineage.acts if not without(one)))
@@ -119,7 +122,7 @@ async def _reading(
         if goal := unwanted_goal(eligibility):
             landing = needing_yes(landing, sentences.goal_dropped(item.key, goal.key))
     found = outlook(landing, consent, reads.host.company().workspaces[landing.seat].merge)
-    return Reading(
+    return StateReading(
         replace(found, automerge=consent.automerge),
         tuple(replace(one, text="", reading=None) for one in lineage.acts),
         frozenset(reads.noted),

@@ -1,4 +1,7 @@
-"""Gives the states of items to lists, and the effect of an act to the person who has made it."""
+"""Gives the states of items to lists, and the effect of an act to the person who has made it.
+
+An item's merge state says whether its work merges by itself, will ask a person, or is held.
+"""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
@@ -11,20 +14,20 @@ from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.stalls.survey import UNREADABLE
 from crewlet.features.supervision.merge_states.cache import MAX_ITEMS, StateCache
 from crewlet.features.supervision.merge_states.effects import NOT_IN_TASK, effect_of, no_such_items
-from crewlet.features.supervision.merge_states.reading import Reading, read_states
+from crewlet.features.supervision.merge_states.reading import StateReading, read_states
 from crewlet.framework.feature import Host
 from crewlet.framework.merge_states import Effect, MergeState
 
-READ_S: Final = 3.0
+READ_TIMEOUT_S: Final = 3.0
 """How long a list or a command waits for the states. It then goes on without the missing ones."""
 
-COMMENT_S: Final = 2.0
+AUTOMERGE_WAIT_S: Final = 2.0
 POLL_S: Final = 0.05
 """How long a command waits for its comment's `crewlet automerge` to be set, and how often it looks.
 """
 
 
-class States:
+class MergeStateService:
     """The methods of `MergeStates`, for a company that has a tracker and merges."""
 
     def __init__(self, host: Host, changed: asyncio.Event) -> None:
@@ -32,9 +35,9 @@ class States:
         self.cache = StateCache(host, changed)
 
     async def of(self, keys: Sequence[str]) -> dict[str, MergeState]:
-        readings: dict[str, Reading] = {}
+        readings: dict[str, StateReading] = {}
         with suppress(*UNREADABLE):
-            async with asyncio.timeout(READ_S):
+            async with asyncio.timeout(READ_TIMEOUT_S):
                 if len(keys) == 1:  # an item's own page is never behind
                     await read_states(self._host, keys, readings.__setitem__)
                 else:
@@ -42,33 +45,38 @@ class States:
         return {key: one.state for key, one in readings.items() if one.state}
 
     async def watch(self, verb: str, args: Mapping[str, object]) -> Effect:
-        return partial(self._since, await self._of_all(), verb, args)
+        """Read all states before a command. Return a function that says what it changed."""
+        return partial(self._describe_changes, await self._of_all(), verb, args)
 
-    async def _since(
-        self, before: Mapping[str, Reading], verb: str, args: Mapping[str, object]
+    async def _describe_changes(
+        self, before: Mapping[str, StateReading], verb: str, args: Mapping[str, object]
     ) -> str:
         key, text = str(args.get("key", "")).upper(), str(args.get("text", ""))
         if verb == "task.cancel":  # the row of a cancelled task is not watched
             self.cache.forget()
         if key in before and sets_automerge(text, key=key):
-            await self._until_set(key, before[key])
+            await self._wait_for_automerge(key, before[key])
         after = await self._of_all() if before else {}
         has_line = sets_automerge(text) or why_no_automerge(text)
         is_void = verb == "send" and has_line and not args["automerge"]
-        said = (effect_of(before, after), self._void_refusals(text, after), is_void and NOT_IN_TASK)
-        return " ".join(str(one) for one in said if one)
+        sentences = (
+            effect_of(before, after),
+            self._unknown_refused_keys(text, after),
+            is_void and NOT_IN_TASK,
+        )
+        return " ".join(str(one) for one in sentences if one)
 
-    def _void_refusals(self, text: str, readings: Mapping[str, Reading]) -> str:
+    def _unknown_refused_keys(self, text: str, readings: Mapping[str, StateReading]) -> str:
         """Say which refusals in the text name no open item. `readings` has all open ones."""
         keys = refused_keys(text, self._host.company().projects).keys() - readings.keys()
         is_known = 0 < len(readings) < MAX_ITEMS
         return no_such_items(sorted(keys)) if keys and is_known else ""
 
-    async def _until_set(self, key: str, before: Reading) -> None:
+    async def _wait_for_automerge(self, key: str, before: StateReading) -> None:
         """Wait for the `automerge` of a comment, which is set when the comment is delivered."""
         known = {one.id for one in before.acts}
         with suppress(*UNREADABLE):
-            async with asyncio.timeout(COMMENT_S):
+            async with asyncio.timeout(AUTOMERGE_WAIT_S):
                 while reading := (await self.cache.of([key])).get(key):
                     if any(
                         one.effect == "automerge" and one.id not in known for one in reading.acts
@@ -80,20 +88,20 @@ class States:
         """Say what a stored act with this text has changed. It may have left several records."""
         after = await self._of_all()
         keys = [key for key, one in after.items() if any(map(is_part_of_it, one.acts))]
-        before: dict[str, Reading] = {}
+        before: dict[str, StateReading] = {}
         with suppress(*UNREADABLE):
-            async with asyncio.timeout(READ_S):
+            async with asyncio.timeout(READ_TIMEOUT_S):
                 keep, watched = before.__setitem__, self.cache.watched
                 await read_states(self._host, keys, keep, is_part_of_it, watched)
-        return f"{effect_of(before, after)} {self._void_refusals(text, after)}".strip()
+        return f"{effect_of(before, after)} {self._unknown_refused_keys(text, after)}".strip()
 
     async def catch_up(self) -> None:
         """Read the states that are outdated, so that the next list need not."""
         await self._of_all()
 
-    async def _of_all(self) -> dict[str, Reading]:
+    async def _of_all(self) -> dict[str, StateReading]:
         """Return the readings of all open items, or none if they cannot be read in time."""
         with suppress(*UNREADABLE):
-            async with asyncio.timeout(READ_S):
+            async with asyncio.timeout(READ_TIMEOUT_S):
                 return await self.cache.of_all()
         return {}

@@ -31,12 +31,12 @@ async def unmerged_branches(host: Host, since: datetime) -> list[Need]:
     # The lander sets `is_left` when a branch's task ends. A removed seat has no lander any more, so
     # its branches count without that flag.
     due = [one for one in recent if one.is_left or one.seat not in specs]
-    notes = sorted(due, key=lambda one: one.at)[-MAX_BRANCHES:]
-    landings = filter(None, await asyncio.gather(*(store.get(one.id) for one in notes)))
+    entries = sorted(due, key=lambda one: one.at)[-MAX_BRANCHES:]
+    landings = filter(None, await asyncio.gather(*(store.get(one.id) for one in entries)))
     needs = [
         need for landing in landings if (need := need_of(landing, has_seat=landing.seat in specs))
     ]
-    if needs and (more := len(due) - len(notes)):
+    if needs and (more := len(due) - len(entries)):
         needs[0] = replace(needs[0], text=f"{needs[0].text}; older, not listed: {more}")
     return needs
 

@@ -1,4 +1,4 @@
-"""Decides whether a turn has left its task unfinished, and words that for the report. No I/O.
+"""Decides whether a turn has left its task unfinished, and writes its row in the report. No I/O.
 
 The turn may have given up, failed its check, left work unpushed or reached a limit. This is only
 for turns outside tracker items, such as those of a schedule or a chat.
@@ -27,7 +27,7 @@ ABOUT_BRANCH: Final = ("check_failed", "unpushed")
 """The endings that later work on the branch can mend."""
 
 
-def how_badly(
+def unfinished_kind(
     ending: Ending, *, at_limit: bool, is_told: bool, may_push: bool = True
 ) -> How | None:
     """Return in which way the turn has left its task unfinished, or None if it needs no row.

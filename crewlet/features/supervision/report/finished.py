@@ -28,7 +28,7 @@ _SKIPPED: Final = {**_VERDICTS, "merged": "merged {}, not checked"}
 """The same wordings, for work whose check was skipped."""
 
 
-class Checked(Struct, frozen=True):
+class LastCheck(Struct, frozen=True):
     """The last result of an item's check, and how often its work was sent back.
 
     - `failures` counts the returns for a failed check or a merge conflict.
@@ -54,7 +54,7 @@ class Checked(Struct, frozen=True):
 
 def last_checks(
     events: Sequence[WorkChecked], landings: Mapping[str, Landing]
-) -> dict[str, Checked]:
+) -> dict[str, LastCheck]:
     """Return each item's last check by its key, from the events and the `landings`.
 
     Both are needed: an event is stored a moment after its landing, and older work has no landing.
@@ -67,31 +67,31 @@ def last_checks(
             by_turn[key][event.turn_id] = max(by_turn[key][event.turn_id], event.sent_back)
             failures = by_turn[key].total()
             is_conflict = event.reason == "conflict"
-            last[key] = Checked(event.verdict, event.commit, failures, is_conflict=is_conflict)
+            last[key] = LastCheck(event.verdict, event.commit, failures, is_conflict=is_conflict)
     # An old merge may have an event while its row still shows an earlier result. The event then
     # wins.
     merged = {event.head for event in events if event.verdict == "merged"}
     for key, landing in landings.items():
-        if (found := landing.check) and (found.verdict == "merged" or found.head not in merged):
+        if (check := landing.check) and (check.verdict == "merged" or check.head not in merged):
             failures = max(by_turn[key].total(), landing.work.sent_back)
-            commit = found.merge or found.head
+            commit = check.merge or check.head
             url = landing.pull.url if landing.pull else ""
-            last[key] = Checked(
-                found.reported,
+            last[key] = LastCheck(
+                check.reported,
                 commit,
                 failures,
                 landing.send_backs,
-                found.skipped,
+                check.skipped,
                 url,
                 landing.rejections,
                 landing.reason,
-                found.reason == "conflict",
+                check.reason == "conflict",
             )
     return last
 
 
 def finished(
-    item: Closed, checks: Mapping[str, Checked], *, is_known: bool, is_by_agent: bool = False
+    item: Closed, checks: Mapping[str, LastCheck], *, is_known: bool, is_by_agent: bool = False
 ) -> Finished:
     """Return the report's row for a closed item.
 
@@ -128,21 +128,21 @@ def finished(
     )
 
 
-def merge_of(row: Landing, undone: str = "") -> Merge:
-    assert row.check is not None
+def merge_of(landing: Landing, undone: str = "") -> Merge:
+    assert landing.check is not None
     return Merge(
-        commit=row.check.merge or row.head,
-        seat=row.seat,
-        branch=row.branch,
-        base=row.base,
-        items=row.keys,
-        at=row.changed_at,
-        reason=row.reason,
+        commit=landing.check.merge or landing.head,
+        seat=landing.seat,
+        branch=landing.branch,
+        base=landing.base,
+        items=landing.keys,
+        at=landing.changed_at,
+        reason=landing.reason,
         undone=undone,
     )
 
 
-def _outcome(item: Closed, checks: Mapping[str, Checked], unchecked: str) -> Iterator[str]:
+def _outcome(item: Closed, checks: Mapping[str, LastCheck], unchecked: str) -> Iterator[str]:
     """Yield the phrases that say how the item and its parts ended.
 
     `unchecked` is the phrase for work that has no check.
@@ -164,11 +164,11 @@ def _outcome(item: Closed, checks: Mapping[str, Checked], unchecked: str) -> Ite
             yield f"through {check.pull_request}"
     elif not item.parts:
         yield unchecked
-    fates = Counter(_fate(part, checks.get(part.key)) or unchecked for part in item.parts)
+    fates = Counter(_ending_of_part(part, checks.get(part.key)) or unchecked for part in item.parts)
     yield from (f"{counted(count, 'part')} {fate}" for fate, count in fates.most_common())
 
 
-def _fate(part: Part, check: Checked | None) -> str:
+def _ending_of_part(part: Part, check: LastCheck | None) -> str:
     """Return one word for how a part has ended, or '' if it is done without a check."""
     if part.state != "done":
         return "open" if part.state in OPEN_STATES else part.state

@@ -20,7 +20,7 @@ from crewlet.features.work.tracker.reads.progress import OpenItem
 from crewlet.framework.todo import Todo, command_of
 from crewlet.sources.native import TRACKER
 
-_HOLDS: Final = {
+_COMMAND_FOR_STATE: Final = {
     "setup": "crewlet why {}",
     "provider": "crewlet why {}",
     "budget": "crewlet why {}",
@@ -42,8 +42,8 @@ def conversation_of(progress: OpenItem) -> str:
 
 def of_request(row: Todo, items: Mapping[str, OpenItem]) -> Need:
     """Turn an open request into a row, with its item. `items` maps conversations to items."""
-    about = items.get(row.conversation)
-    item = None if about is None else msgspec.to_builtins(about.item)
+    open_item = items.get(row.conversation)
+    item = None if open_item is None else msgspec.to_builtins(open_item.item)
     return Need(**asdict(row), command=command_of(row.kind, row.id), item=item)
 
 
@@ -136,7 +136,7 @@ def _is_abandoned(progress: OpenItem, facts: rules.Facts) -> bool:
 def of_seats(facts: rules.Facts) -> Iterator[Need]:
     """Yield a row for each seat that is stopped in a way that a person may have to end."""
     for seat in facts.seats.values():
-        if seat.state in _HOLDS:
+        if seat.state in _COMMAND_FOR_STATE:
             yield Need(
                 kind="held",
                 id=seat.handle,
@@ -144,13 +144,13 @@ def of_seats(facts: rules.Facts) -> Iterator[Need]:
                 conversation="",
                 since=seat.since or facts.now,
                 text=": ".join(filter(None, (word("cause", seat.state), seat.reason))),
-                command=_HOLDS[seat.state].format(seat.handle),
+                command=_COMMAND_FOR_STATE[seat.state].format(seat.handle),
                 code=seat.state,
                 fix=seat.fix,
             )
 
 
-def is_passing(alarm: Alarm, facts: rules.Facts) -> bool:
+def is_about_to_end(alarm: Alarm, facts: rules.Facts) -> bool:
     """Whether the alarm is about to end, because all its seats work again.
 
     The alarm of a hold stays until those turns have ended, but needs no person any more.

@@ -133,7 +133,9 @@ class Reader:
             self._part("branches", unmerged_branches(host, self._recent)),
             self._part("removed seats", host.vitals.removed_seats()),
         )
-        self.alarms = [one for one in self.alarms if not (facts and needs.is_passing(one, facts))]
+        self.alarms = [
+            one for one in self.alarms if not (facts and needs.is_about_to_end(one, facts))
+        ]
         self.report.stuck += [
             Waiting(seat=one.seat, code=one.code, text=one.text, since=one.since, fix=one.fix)
             for one in self.alarms

@@ -61,11 +61,11 @@ async def _note_without_item(host: Host, ending: Ending) -> None:
 
 
 async def _how_badly(host: Host, ending: Ending) -> How | None:
-    """Collect the facts for `endings.how_badly`, and return its result: None if all is well."""
+    """Collect the facts for `endings.unfinished_kind`, and return its result."""
     at_limit = _is_at_limit(ending)
     is_suspect = at_limit or ending.state.work_failed  # most turns need no further read
     spec = host.company().workspaces.get(ending.turn.seat.handle)
-    return endings.how_badly(
+    return endings.unfinished_kind(
         ending,
         at_limit=at_limit,
         is_told=is_suspect and await _sender_reads_answer(host, ending),

@@ -57,9 +57,11 @@ class ItemComments:
         from crewlet.features.work.tracker.writes.comments import option_in
 
         with _as_post_failure():
-            shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
-        parts = _parts(text)
-        comments = shown.value.comments
+            item_read = await self._service.read(
+                questions.SHOW, queries.Show(key=key), surface="seat"
+            )
+        parts = _split_into_comments(text)
+        comments = item_read.value.comments
         already_written = _written_in(turns, since, comments)
         open_questions = [
             one
@@ -67,14 +69,16 @@ class ItemComments:
             if one.ask == handle and not one.answered_in and datetime.fromisoformat(one.at) <= since
         ]
         is_posted = all(part in already_written for part in parts)
-        is_said = is_posted or any(one.split() == text.split() for one in already_written)
-        is_said = is_said or (not open_questions and reviews.only_gave_verdict(turns, comments))
+        needs_no_comment = is_posted or any(one.split() == text.split() for one in already_written)
+        needs_no_comment = needs_no_comment or (
+            not open_questions and reviews.only_gave_verdict(turns, comments)
+        )
         lacks_choice = (
             open_questions
             and open_questions[-1].options
             and not option_in(text, open_questions[-1].options)
         )
-        if not is_said:
+        if not needs_no_comment:
             by = Author(name=handle, role=SEAT, seat=handle, turn=turns[0])
             answers = open_questions[-1].number if open_questions and not lacks_choice else None
             for index, part in enumerate(parts):
@@ -86,15 +90,17 @@ class ItemComments:
                     answers=answers if index == len(parts) - 1 else None,
                     mentions=colleagues.mentioned(self._company(), (part,)),
                 )
-        if self.after_answer and (is_posted or not is_said):
+        if self.after_answer and (is_posted or not needs_no_comment):
             with _as_post_failure():
-                await self.after_answer(handle, shown.value, self._op_id(since, marker, "after"))
+                await self.after_answer(
+                    handle, item_read.value, self._op_id(since, marker, "after")
+                )
         if lacks_choice and is_agent_or_program(self._company(), handle):
-            again = _asking_again(open_questions[-1])
-            if all(one.text != again for one in comments):
+            reminder = _asking_again(open_questions[-1])
+            if all(one.text != reminder for one in comments):
                 op_id = self._op_id(since, marker, "again")
-                await self._add(NODE, op_id, key, again, mentions=(handle,))
-        return is_posted or not is_said
+                await self._add(NODE, op_id, key, reminder, mentions=(handle,))
+        return is_posted or not needs_no_comment
 
     async def result(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
@@ -109,18 +115,22 @@ class ItemComments:
         from crewlet.features.work.tracker.reads import questions
 
         with _as_post_failure():
-            shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
-            is_claimed = self.has_other_claim and await self.has_other_claim(handle, shown.value)
-        assignee = shown.value.assignee or handle
+            item_read = await self._service.read(
+                questions.SHOW, queries.Show(key=key), surface="seat"
+            )
+            is_claimed = self.has_other_claim and await self.has_other_claim(
+                handle, item_read.value
+            )
+        assignee = item_read.value.assignee or handle
         is_colleagues = assignee != handle and is_agent(self._company(), assignee)
-        if (is_colleagues or is_claimed) and shown.value.state in OPEN_STATES:
+        if (is_colleagues or is_claimed) and item_read.value.state in OPEN_STATES:
             # The comment would hold up that agent's merge: it counts as unread, and wakes no turn.
             return False
-        own = _written_in(turns, since, shown.value.comments)
+        own = _written_in(turns, since, item_read.value.comments)
         if any(one.split() == text.split() for one in own):
             return False
         by = Author(name=native.UNASKED_RESULT, role=SEAT, seat=handle, turn=turns[0])
-        for index, part in enumerate(_parts(text)):
+        for index, part in enumerate(_split_into_comments(text)):
             op_id = self._op_id(since, marker, f"answer{index or ''}")
             await self._add(by, op_id, key, part)
         return True
@@ -130,7 +140,7 @@ class ItemComments:
         # The mentions in the text address no seat: the notifier tells those people itself.
         today = self._service.clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
         by = Author(name=handle, role=SEAT, seat=handle)
-        for index, part in enumerate(_parts(text)):
+        for index, part in enumerate(_split_into_comments(text)):
             await self._add(
                 by, derived_op_id(today, marker, step=f"notice{index or ''}"), key, part
             )
@@ -208,7 +218,7 @@ def _as_post_failure() -> Iterator[None]:
         raise PostFailed("permanent", str(error)) from error
 
 
-def _parts(text: str) -> list[str]:
+def _split_into_comments(text: str) -> list[str]:
     """Return the text without secrets, as the comments that it needs."""
     from crewlet.features.outbound.text import split_markdown
     from crewlet.features.work.tracker.fields import MAX_TEXT_BYTES

@@ -4,7 +4,7 @@ from typing import Final
 
 from crewlet.features.work.tracker.attachments import UNSHARED
 from crewlet.features.work.tracker.reads.affected import AFFECTED
-from crewlet.features.work.tracker.reads.ancestry import TRAIL_QUESTIONS
+from crewlet.features.work.tracker.reads.ancestry import ANCESTRY_QUESTIONS
 from crewlet.features.work.tracker.reads.copied import COPIED_FROM
 from crewlet.features.work.tracker.reads.dossier import DOSSIER
 from crewlet.features.work.tracker.reads.plans import MEMBERSHIP, WAITING_PLANS
@@ -42,7 +42,7 @@ TRACKER: Final = Domain(
         SURROUNDINGS,
         AFFECTED,
         UNSHARED,
-        *TRAIL_QUESTIONS,
+        *ANCESTRY_QUESTIONS,
         DOSSIER,
         MEMBERSHIP,
         WAITING_PLANS,

@@ -32,9 +32,9 @@ FILED_FOR: Final = "filed for"
 
 MAX_ACTS: Final = 200
 
-_DECIDING: Final = f"field IN ('state', 'assignee', '{STOPPED}')"
+_SQL_DECISIONS: Final = f"field IN ('state', 'assignee', '{STOPPED}')"
 """The SQL condition for history rows that decide who works on an item, and whether at all."""
-_OUTSIDE_TURNS: Final = "turn = '' AND field NOT IN ('followers', 'budget')"
+_SQL_OUTSIDE_TURNS: Final = "turn = '' AND field NOT IN ('followers', 'budget')"
 """The SQL condition for changes that no turn made, except of followers and budgets."""
 
 
@@ -45,8 +45,8 @@ class OfSeat(OneItem, kw_only=True):
 class Act(Struct, frozen=True):
     """One changed field in the item's history. `turn` is empty if it was changed outside a turn.
 
-    `position` is the record's place in the log, as one integer. `old` and `new` are cut to 500
-    characters.
+    `position` is that of its record in the tracker's log, as one integer. `old` and `new` are cut
+    to 500 characters.
     """
 
     at: datetime
@@ -109,7 +109,7 @@ def _eligibility(tables: Tables, args: OfSeat) -> Eligibility:
     item = by_key(tables, args.key)
     parent = by_id(tables, item.parent) if item.parent else None
     item_and_seat = (item.id, args.seat)
-    asked = tables.one(
+    open_question = tables.one(
         "SELECT 1 FROM comment WHERE item = ? AND ask = ? AND answered_in = 0", item_and_seat
     )
     [(worked_us,)] = tables.all(
@@ -117,7 +117,9 @@ def _eligibility(tables: Tables, args: OfSeat) -> Eligibility:
         item_and_seat,
     )
     # Read two lists, each with its own limit, so that many comments cannot push a decision out.
-    acts = dict.fromkeys([*_acts(tables, item, _DECIDING), *_acts(tables, item, _OUTSIDE_TURNS)])
+    acts = dict.fromkeys(
+        [*_acts(tables, item, _SQL_DECISIONS), *_acts(tables, item, _SQL_OUTSIDE_TURNS)]
+    )
     return Eligibility(
         key=item.key,
         seat=args.seat,
@@ -125,7 +127,7 @@ def _eligibility(tables: Tables, args: OfSeat) -> Eligibility:
         assignee=item.assignee,
         changed=item.changed,
         is_blocked=is_blocked(tables, item),
-        is_asked=asked is not None,
+        is_asked=open_question is not None,
         has_parent=parent is not None and bool(parent.open) and parent.assignee == args.seat,
         worked_at=moment(worked_us or 0),
         acts=tuple(sorted(acts, key=lambda act: act.position)),
@@ -136,6 +138,7 @@ def _eligibility(tables: Tables, args: OfSeat) -> Eligibility:
 
 
 def _plan_wait(tables: Tables, item: Item) -> Act:
+    """Return the step of the item's plan since which the item waits for its approval."""
     steps = _acts(tables, item, f"field = '{plans.PLAN}'")
     released = max((one.position for one in steps if one.new in plans.RELEASES), default=0)
     waits = (one for one in steps if one.new in (plans.ASKED, plans.CHANGED))
@@ -175,7 +178,7 @@ def last_acts(tables: Tables, item: Item) -> tuple[Act, ...]:
     """Return each author's last comment and last change outside a turn, without their texts."""
     rows = tables.all(
         "SELECT max(at_us), position, author, turn, field, '', '' FROM history"
-        f" WHERE item = ? AND {_OUTSIDE_TURNS} GROUP BY author, field = 'comment'",
+        f" WHERE item = ? AND {_SQL_OUTSIDE_TURNS} GROUP BY author, field = 'comment'",
         (item.id,),
     )
     return tuple(Act(moment(at_us), *rest) for at_us, *rest in rows)
@@ -186,12 +189,12 @@ def since_questions(tables: Tables, item: Item) -> tuple[Act, ...]:
     numbers = "SELECT '' || number FROM comment WHERE item = ?1 AND ask != '' AND answered_in = 0"
     if not (asked := _acts(tables, item, f"field = 'comment' AND new IN ({numbers})")):
         return ()
-    return (*asked, *_acts(tables, item, f"{_DECIDING} AND position > {asked[0].position}"))
+    return (*asked, *_acts(tables, item, f"{_SQL_DECISIONS} AND position > {asked[0].position}"))
 
 
 def check_not_overruled(tables: Tables, item: Item, seat: str) -> None:
     """Raise Rejected if a new state or assignee from `seat` would undo a person's decision."""
-    latest = {act.field: act for act in _acts(tables, item, _DECIDING)}
+    latest = {act.field: act for act in _acts(tables, item, _SQL_DECISIONS)}
     closing = latest.get("state")
     if closing and not closing.turn and not item.open:
         why = f"{closing.by} has closed {item.key} as {item.state}; only a person can change that"

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from actors.delivery import ReceivedMessage
 from crewlet.agents.prompt import FeatureBriefing
 from crewlet.errors import CrewletError, StoreUnavailable
-from crewlet.features.work.tracker.agents.briefing import item_told
+from crewlet.features.work.tracker.agents.briefing import briefing_for_item
 from crewlet.features.work.tracker.agents.earlier_comments import earlier_comments
 from crewlet.features.work.tracker.answers import ItemComments
 from crewlet.features.work.tracker.conversations import CopiedItems, ItemConversations
@@ -55,8 +55,8 @@ LOG: Final = StateLog(
 async def setup(host: Host) -> Parts:
     costs = ItemCosts(host.state_logs)
     host.closers.push_async_callback(costs.stop)
-    lost = LostCosts(costs, host.broker, host.clock)
-    sweep = Singleton("lost-costs", lost.run, every_s=SWEEP_S, first_s=SWEEP_S)
+    lost_costs = LostCosts(costs, host.broker, host.clock)
+    sweep = Singleton("lost-costs", lost_costs.run, every_s=SWEEP_S, first_s=SWEEP_S)
     host.use(WakeSingleton).tasks.append(sweep)
 
     def amend(delivery: Delivery, row: StoredWakes, tables: Tables) -> Delivery:
@@ -75,26 +75,26 @@ async def setup(host: Host) -> Parts:
 
         return await priorities.head_starts(host.state_logs, waiting)
 
-    async def told(turn: Turn) -> FeatureBriefing:
+    async def briefing(turn: Turn) -> FeatureBriefing:
         """Return what the turn is told about its item: whom to ask, and the related items."""
         people: tuple[str, ...] = ()
-        around = None
+        surroundings = None
         if key := item_of(turn):
             with suppress(CrewletError):  # without these people, questions go to the approvers
                 people = await people_to_ask(host, turn.seat.handle, key)
             try:
-                around = await read_surroundings(host.state_logs, key)
+                surroundings = await read_surroundings(host.state_logs, key)
             except StoreUnavailable:
                 # A model must not work without them, because they may correct its task.
                 if host.is_agent_or_program(turn.seat.handle):
                     raise
-        return item_told(host.company(), turn, people, around)
+        return briefing_for_item(host.company(), turn, people, surroundings)
 
     hooks = TurnHooks(head_starts=(head_starts,), prepare=(costs.prepare,))
     return Parts(
         hooks=hooks,
         threads=(partial(earlier_comments, host.state_logs, company=host.company),),
-        briefing=(told,),
+        briefing=(briefing,),
         listeners=(costs.on_event,),
         erasers=(CopiedItems(host),),
         provides=(

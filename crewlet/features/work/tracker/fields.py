@@ -17,7 +17,7 @@ MAX_LIST: Final = 50
 MAX_REASON: Final = 500
 
 HARMLESS: Final = frozenset({"priority", "due", "budget", "assignee", "followers", "blocked_by"})
-"""The fields whose change by a person is no objection to a merge. Any other change is words.
+"""The fields whose change by a person is no objection to a merge. Any other change may be one.
 
 Blockers have their own rule: an open one holds the merge, and so does a person's blocker that an
 agent has removed.

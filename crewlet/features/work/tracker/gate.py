@@ -1,7 +1,8 @@
 """The interfaces through which the tracker asks other features, without importing them.
 
-`StateGate` takes over an agent's change of an item's state. With a check, an agent's `done` is only
-a claim, and the node sets the state after the work has passed. `PlanGate` judges seats and people.
+`StateGate` takes over an agent's change of an item's state. With a check, an agent's `done` only
+claims that the work is finished, and the node sets the state after the work has passed. `PlanGate`
+says which seats can write a plan, and which people can accept one.
 """
 
 from abc import ABC, abstractmethod

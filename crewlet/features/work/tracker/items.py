@@ -3,7 +3,8 @@
 A record's scope must cover all that `apply` reads or writes for it. Three kinds of path do that:
 
 - `HOME/ID` covers an item's rows and its links. HOME is the project in which the item was filed, so
-  the path survives a move. A moved item also has `PROJECT/ID`, which lists of that project meet.
+  the path survives a move. A moved item also has `PROJECT/ID`, so that a read of that project's
+  list depends on it.
 - `PROJECT/keys` covers the project's counter and keys.
 - PARENTS and BLOCKERS cover the shape of the two graphs, which the checks for circles walk.
 """

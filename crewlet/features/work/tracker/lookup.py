@@ -40,11 +40,13 @@ async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> 
     if all(domain.name != TRACKER for domain in logs.domains()):
         return None
     try:
-        asked = queries.Show(key=key, comments=1)
+        args = queries.Show(key=key, comments=1)
         if not stale:
-            return (await logs.read(questions.SHOW, asked, surface="seat")).value
-        known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
-        return (await logs.read(questions.SHOW, asked, surface="rest", freshness=known)).value
+            return (await logs.read(questions.SHOW, args, surface="seat")).value
+        freshness = Freshness(
+            level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream)
+        )
+        return (await logs.read(questions.SHOW, args, surface="rest", freshness=freshness)).value
     except Rejected, ValueError:
         return None
 
@@ -59,12 +61,14 @@ async def strangers_copy(logs: StateLogService, key: str) -> str:
 
     if all(domain.name != TRACKER for domain in logs.domains()):
         return ""
-    known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+    freshness = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
     try:
-        asked = OneItem(key=key)
+        args = OneItem(key=key)
         with suppress(Rejected):  # this node may not have the item yet
-            return (await logs.read(STRANGERS_COPY, asked, surface="rest", freshness=known)).value
-        return (await logs.read(STRANGERS_COPY, asked, surface="seat")).value
+            return (
+                await logs.read(STRANGERS_COPY, args, surface="rest", freshness=freshness)
+            ).value
+        return (await logs.read(STRANGERS_COPY, args, surface="seat")).value
     except Rejected, ValueError:  # it was purged, or the key is malformed
         return ""
     except LogRefusal as error:
@@ -82,13 +86,13 @@ async def read_surroundings(logs: StateLogService, key: str) -> Surroundings | N
 
     if all(domain.name != TRACKER for domain in logs.domains()):
         return None
-    known = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
+    freshness = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
     try:
-        asked = OneItem(key=key)
-        found = (await logs.read(SURROUNDINGS, asked, surface="rest", freshness=known)).value
+        args = OneItem(key=key)
+        found = (await logs.read(SURROUNDINGS, args, surface="rest", freshness=freshness)).value
         if not found.is_part:
             return found
-        return (await logs.read(SURROUNDINGS, asked, surface="seat")).value
+        return (await logs.read(SURROUNDINGS, args, surface="seat")).value
     except Rejected, ValueError:  # it was purged, or the key is malformed
         return None
     except LogRefusal as error:

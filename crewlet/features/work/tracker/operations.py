@@ -91,7 +91,7 @@ STARTS_NO_TURN: Final = (
     "An item that you file for yourself does not wake you. Do it in this turn, or file its parts "
     "now: each wakes you on the item when it closes."
 )
-CLOSES_UNHEARD: Final = (
+NO_WAKE_AT_CLOSING: Final = (
     "Its steps may wake you, but its closing will not, unless it is a part or a blocker of an item "
     "of yours. Promise no word of its end; people see that on the item."
 )
@@ -105,13 +105,13 @@ async def list_items(access: LogAccess, args: ListItems) -> Answer[Listing]:
     """
     company = access.company
     by = access.by
-    given = asdict(args)
+    criteria = asdict(args)
     for flag, name in (("mine", "assignee"), ("asked_of_me", "asked_of")):
-        if given.pop(flag):
-            given[name] = own_seat(by)
-        elif given[name]:
-            given[name] = known_handle(company, given[name], by) or given[name]
-    wanted = Filter(**given)
+        if criteria.pop(flag):
+            criteria[name] = own_seat(by)
+        elif criteria[name]:
+            criteria[name] = known_handle(company, criteria[name], by) or criteria[name]
+    wanted = Filter(**criteria)
     answer = await access.read(SEARCH if wanted.text else LIST, wanted)
     if not answer.value.items and not wanted.after:
         for name in filter(None, (wanted.assignee, wanted.asked_of)):
@@ -167,7 +167,7 @@ async def create(access: LogAccess, args: Create) -> Written:
         if not checked.project:
             raise no_project(company)
     checked.assignee = args.assignee and handle_of(company, args.assignee, by)
-    checked.ask = args.ask and _asked(access, args.ask)
+    checked.ask = args.ask and _addressee(access, args.ask)
     checked.followers = tuple(handle_of(company, name, by) for name in args.followers)
     checked.mentions = mentioned(company, (args.body, args.question))
     if checked.budget_usd is not None:
@@ -175,7 +175,7 @@ async def create(access: LogAccess, args: Create) -> Written:
     if gate := _gate_of(access):
         gate.check_new(checked.assignee or by.seat, checked.state)
     await plan_checks.check_new(access, checked)
-    giver = await _giver(access, checked, checked.assignee or "")
+    giver = await _automerge_giver(access, checked, checked.assignee or "")
     if access.turn is not None:
         checked.turns_plan = state_of(access.turn).plan
         await consents_among(access.provided).before_filing(access.turn)
@@ -185,15 +185,15 @@ async def create(access: LogAccess, args: Create) -> Written:
     if written.result.get("waits_for_plan") and not checked.plan:
         written = _with_note(written, WAITS_FOR_PLAN)
     elif _is_model(access) and checked.state in UNFINISHED:
-        written = _with_note(written, _about_wakes(checked, by.seat))
-    return _noted(access, written)
+        written = _with_note(written, _note_about_wakes(checked, by.seat))
+    return _note_written_item(access, written)
 
 
-def _about_wakes(item: CreateItem, author: str) -> str:
+def _note_about_wakes(item: CreateItem, author: str) -> str:
     """Return a note for a model that may wrongly expect its new item to wake it, or ''."""
     if item.assignee == author:
         return "" if item.blocked_by else STARTS_NO_TURN
-    return "" if item.parent else CLOSES_UNHEARD
+    return "" if item.parent else NO_WAKE_AT_CLOSING
 
 
 async def update(access: LogAccess, args: Update) -> Written:
@@ -215,7 +215,7 @@ async def update(access: LogAccess, args: Update) -> Written:
     if checked.budget_usd is not UNSET:
         await _check_may_budget(access)
     await plan_checks.check_change(access, checked)
-    giver = await _giver(access, checked, checked.assignee or "", args.key)
+    giver = await _automerge_giver(access, checked, checked.assignee or "", args.key)
     checked.turns_plan = state_of(access.turn).plan if access.turn else ""
     if access.turn is not None and (args.parent or item_of(access.turn) != args.key.upper()):
         await consents_among(access.provided).before_filing(access.turn)
@@ -231,7 +231,7 @@ async def update(access: LogAccess, args: Update) -> Written:
     if args.state == "dropped" and access.turn is None:
         with suppress(LogRefusal, StoreUnavailable):
             written = _with_note(written, await about_open_parts(access, args.key))
-    return _noted(access, written)
+    return _note_written_item(access, written)
 
 
 async def _take_if_free(access: LogAccess, parent: str | None) -> None:
@@ -292,13 +292,13 @@ async def _write_update(access: LogAccess, args: UpdateItem) -> Written:
 
 async def comment(access: LogAccess, args: Comment) -> Written:
     checked = AddComment(**asdict(args), mentions=mentioned(access.company, (args.text,)))
-    checked.ask = args.ask and _asked(access, args.ask)
+    checked.ask = args.ask and _addressee(access, args.ask)
     await plan_checks.check_question(access, checked.key, checked.ask or "")
-    giver = await _giver(access, checked, "", args.key)
+    giver = await _automerge_giver(access, checked, "", args.key)
     return await _with_automerge(access, await _write_comment(access, checked), giver)
 
 
-async def _giver(
+async def _automerge_giver(
     access: LogAccess, args: CreateItem | UpdateItem | AddComment, assignee: str, key: str = ""
 ) -> Giver | None:
     """Return the approver who sets `automerge` with this write, or None if it is not set.
@@ -328,11 +328,11 @@ async def _write_comment(access: LogAccess, checked: AddComment) -> Written:
     if await _is_reply(access, checked):
         return await access.write(ADD_COMMENT, replace(checked, replies=True))
     await _check_not_asked(access, checked)
-    if person := await _person_in_whose_place(access, checked):
+    if person := await _protected_addressee(access, checked):
         plain = await access.write(ADD_COMMENT, replace(checked, answers=None, choice=""))
         note = f"added as a comment; the question stays open until {person} answers it"
-        return _with_note(_noted(access, plain), note)
-    written = _noted(access, await access.write(ADD_COMMENT, checked))
+        return _with_note(_note_written_item(access, plain), note)
+    written = _note_written_item(access, await access.write(ADD_COMMENT, checked))
     if checked.answers and not checked.choice and (options := await _open_options(access, checked)):
         note = f"the question stays open until `choice` is one of: {', '.join(options)}"
         return _with_note(written, note)
@@ -346,14 +346,14 @@ def _with_note(written: Written, note: str) -> Written:
 async def _check_not_asked(access: LogAccess, args: AddComment) -> None:
     """Refuse a model's question if it has asked the same one, and that is still open."""
     if args.ask and _is_model(access):
-        item = await _as_known(access, Show(key=args.key))
+        item = await _read_stale(access, Show(key=args.key))
         if item and item.has_open_question(access.by.seat, args.ask, args.text):
             why = f"you have asked {args.ask} this already; the answer will wake you"
             raise Rejected("invalid", why)
 
 
-async def _person_in_whose_place(access: LogAccess, args: AddComment) -> str:
-    """Return whose open question a seat is about to answer in their place, or ''.
+async def _protected_addressee(access: LogAccess, args: AddComment) -> str:
+    """Return who was asked the open question that this seat may not answer for them, or ''.
 
     Only a question to a person, or a review asked of another seat, is protected like this.
     """
@@ -376,7 +376,7 @@ async def _is_reply(access: LogAccess, args: AddComment) -> bool:
     is_from_person_with_seat = by.role == OPERATOR and by.seat and not by.assistant
     if not is_from_person_with_seat or args.ask or args.answers:
         return False
-    item = await _as_known(access, Show(key=args.key, comments=1))
+    item = await _read_stale(access, Show(key=args.key, comments=1))
     assignee = item.assignee if item and item.assignee else ""
     return is_agent_or_program(access.company, assignee) and set(args.mentions) <= {assignee}
 
@@ -384,19 +384,19 @@ async def _is_reply(access: LogAccess, args: AddComment) -> bool:
 async def _open_options(access: LogAccess, args: Comment) -> tuple[str, ...]:
     """Return the choices of the question that the comment answers, if it is still open."""
     after = (args.answers or 0) + 1
-    item = await _as_known(access, Show(key=args.key, comments=1, comments_before=after))
+    item = await _read_stale(access, Show(key=args.key, comments=1, comments_before=after))
     questions = [one for one in item.comments if not one.answered_in] if item else []
     return questions[0].options if questions else ()
 
 
-async def _as_known(access: LogAccess, args: Show) -> Detail | None:
+async def _read_stale(access: LogAccess, args: Show) -> Detail | None:
     """Read an item without waiting for the newest state. Return None if it cannot be read.
 
     This serves checks beside a write, which must not fail because of them.
     """
-    known = Freshness(level="stale", min_position=access.service.floors.of(STREAM))
+    freshness = Freshness(level="stale", min_position=access.service.floors.of(STREAM))
     try:
-        return (await access.service.read(SHOW, args, surface="rest", freshness=known)).value
+        return (await access.service.read(SHOW, args, surface="rest", freshness=freshness)).value
     except LogRefusal, Rejected:
         return None
 
@@ -431,7 +431,7 @@ async def _erase_conversations(access: LogAccess, keys: set[str]) -> None:
             await conversations.erase(key, access.by.name)
 
 
-def _noted(access: LogAccess, written: Written) -> Written:
+def _note_written_item(access: LogAccess, written: Written) -> Written:
     """Note in the turn's state that it has written to this item, and return `written`.
 
     A turn that no item woke is charged to the item that it wrote to, if there is only one.
@@ -456,7 +456,7 @@ async def _check_readable(access: LogAccess, key: str) -> None:
             check_project(access.company, key)
 
 
-def _asked(access: LogAccess, name: str) -> str:
+def _addressee(access: LogAccess, name: str) -> str:
     """Return the handle of the seat that a question is for. A seat may not ask itself."""
     handle = handle_of(access.company, name, access.by)
     # A script or an assistant acts in a person's name, and may have a question for that person.

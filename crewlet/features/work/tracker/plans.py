@@ -91,7 +91,7 @@ def steps_of(tables: Tables, plan: str, after: int = 0) -> list[Step]:
 
 
 def last_stage(tables: Tables, goal: Item) -> Step:
-    """Return the step that says whose move it is.
+    """Return the last step that says who acts next: the agent, or a person.
 
     A new assignee of a goal that waits must write its own plan, so that counts as ASKED.
     """
@@ -111,7 +111,8 @@ def state_of(tables: Tables, goal: Item | None) -> PlanState:
     if not waiting_in(tables, goal.id):
         return "accepted"
     stage = last_stage(tables, goal)
-    # Once the goal has begun, no turn on it need follow. So each change of the list is proposed.
+    # After work on the goal has begun, no further turn on it may come to propose a changed list of
+    # parts. So each change counts as proposed at once.
     has_begun = not (goal.open and waits(tables, goal))
     if stage.name in (PROPOSED, ACCEPTED) or (
         has_begun and steps_of(tables, goal.id, stage.position)

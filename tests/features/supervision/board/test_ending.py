@@ -29,7 +29,7 @@ each_ending = pytest.mark.parametrize("end", ENDINGS.values(), ids=ENDINGS)
 @pytest.mark.certifies(860)
 @each_ending
 def test_a_running_turn_begins_no_further_write(end, monkeypatch) -> None:
-    monkeypatch.setattr(watch, "LOOK_S", 1000)  # so only the read before the write can tell
+    monkeypatch.setattr(watch, "POLL_S", 1000)  # so only the read before the write can tell
 
     async def test(team) -> None:
         await team.new(assignee="dev")

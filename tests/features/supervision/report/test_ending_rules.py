@@ -7,7 +7,7 @@ from msgspec import defstruct
 
 from crewlet.events import Event, Trace, types
 from crewlet.features.outbound.unanswered import asks
-from crewlet.features.supervision.report.endings import how_badly, row_of, start_of
+from crewlet.features.supervision.report.endings import row_of, start_of, unfinished_kind
 from crewlet.framework.unfinished import Start, Tally, UnfinishedTask, mended, with_task
 from crewlet.turn import Abandon, Ack, Nak, Suspend
 from crewlet.turns.contract.attempt_state import AttemptState
@@ -48,7 +48,7 @@ def test_how_a_turn_has_ended(outcome, state, facts, how):
     known = {"has_model": "model" in facts, "goes_on": "goes_on" in facts}
     ending = Ending(turn=None, events=(), outcome=outcome, state=AttemptState(**state), **known)
     read = {"at_limit": "limit" in facts, "is_told": "told" in facts}
-    assert how_badly(ending, **read, may_push="read_only" not in facts) == how
+    assert unfinished_kind(ending, **read, may_push="read_only" not in facts) == how
 
 
 @pytest.mark.parametrize(

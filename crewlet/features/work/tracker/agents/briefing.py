@@ -15,36 +15,39 @@ if TYPE_CHECKING:
     from crewlet.features.work.tracker.reads.surroundings import Surroundings
 
 
-def item_told(
-    company: Company, turn: Turn, people: Sequence[str] = (), around: Surroundings | None = None
+def briefing_for_item(
+    company: Company,
+    turn: Turn,
+    people: Sequence[str] = (),
+    surroundings: Surroundings | None = None,
 ) -> FeatureBriefing:
     """Return what the turn is told about its item: what to do, and how to ask a person.
 
-    `people` are those whom it may ask, by default the seat's approvers. `around` has the item's
-    blockers and the items above it. A turn that cannot write to the tracker is told only about
-    those.
+    `people` are those whom it may ask, by default the seat's approvers. `surroundings` has the
+    item's blockers and the items above it. A turn that cannot write to the tracker is told only
+    about those.
     """
     handle = turn.seat.handle
     key = item_of(turn)
     notes = FeatureBriefing()
-    if around is not None:
+    if surroundings is not None:
         from crewlet.features.work.tracker.agents.item_notes import (
             notes_on,  # only with a `project`
         )
 
-        notes = notes_on(key, around, company)
+        notes = notes_on(key, surroundings, company)
     setting = company.work_tools.get(handle, PRIVATE)
     is_withheld = is_for_insiders(setting, writes=True) and serves_outsider(turn)
     if not key or setting in ("read", "none") or is_withheld:
         return notes
-    # PART marks the wake of a goal's assignee about one of the goal's parts.
+    # An event has PART if it tells the assignee of a parent item about one of its children.
     is_about_parts = all(PART in event.metadata for event in turn.events)
-    must_wait = around is not None and bool(around.waits_for) and not is_about_parts
+    must_wait = surroundings is not None and bool(surroundings.waits_for) and not is_about_parts
     # A seat that reviews, only plans, or has a blocked item is not told to do the item's work.
     may_work = not (state_of(turn).reviews or state_of(turn).tool_limit or must_wait)
-    sentences = [_task(company, turn, key)] if may_work else []
+    sentences = [_instruction_for_task(company, turn, key)] if may_work else []
     sentences.append(notes.instructions)
-    if around and around.has_open_parts and not is_about_parts:
+    if surroundings and surroundings.has_open_parts and not is_about_parts:
         sentences.append(
             f"Running parts do not see a comment on {key} or an edit of it until their next turn. "
             "If one changes a part, comment on that part."
@@ -56,7 +59,7 @@ def item_told(
     return FeatureBriefing(" ".join(filter(None, sentences)), notes.data)
 
 
-def _task(company: Company, turn: Turn, key: str) -> str:
+def _instruction_for_task(company: Company, turn: Turn, key: str) -> str:
     """Return what to do with the item `key`, which depends on why the seat was woken."""
     reasons = {event.metadata.get("reason") for event in turn.events}
     are_parts = [PART in event.metadata for event in turn.events]

@@ -33,7 +33,7 @@ async def earlier_comments(
     if turn.work_item is None or turn.work_item.backend != TRACKER:
         return None
     item = await _read(service, turn.work_item.id)
-    posts = await _goals(service, item, company() if company else None)
+    posts = await _posts_of_parents(service, item, company() if company else None)
     if turn.events[0].event_type == "item.created":
         # If the description was edited after the item was filed, it is left out. That edit comes as
         # a message of its own.
@@ -68,18 +68,20 @@ def _thread(item: Detail, description: str, posts: Sequence[Post]) -> Thread:
     )
 
 
-async def _goals(service: StateLogService, part: Detail, company: Company | None) -> list[Post]:
+async def _posts_of_parents(
+    service: StateLogService, part: Detail, company: Company | None
+) -> list[Post]:
     if part.parent is None:
         return []
     goal = await _read(service, part.parent.key)
     text = f"The goal of which {part.key} is one part, {goal.key}: {goal.title}\n{goal.body}"
     post = Post(goal.opened_by, datetime.fromisoformat(goal.opened_at), text)
-    comments = _of_people(goal.comments, company) if company else []
-    said = [_post(one, f"On the goal {goal.key}:\n") for one in comments]
-    return [*await _goals(service, goal, company), post, *said]
+    comments = _comments_of_people(goal.comments, company) if company else []
+    comment_posts = [_post(one, f"On the goal {goal.key}:\n") for one in comments]
+    return [*await _posts_of_parents(service, goal, company), post, *comment_posts]
 
 
-def _of_people(comments: Sequence[CommentView], company: Company) -> list[CommentView]:
+def _comments_of_people(comments: Sequence[CommentView], company: Company) -> list[CommentView]:
     """Return the comments of people, and the questions that they answer."""
     numbers = {one.number for one in comments if one.by != NODE and not is_agent(company, one.by)}
     return [one for one in comments if one.number in numbers or one.answered_in in numbers]

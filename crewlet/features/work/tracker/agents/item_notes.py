@@ -19,33 +19,33 @@ The limit matters because no later compaction of the conversation shortens these
 MAX_ADDITIONS: Final = 10
 
 
-def notes_on(key: str, around: Surroundings, company: Company) -> FeatureBriefing:
+def notes_on(key: str, surroundings: Surroundings, company: Company) -> FeatureBriefing:
     """Return instructions about the item `key`, and the texts that they refer to as data.
 
     The instructions name only items' keys, which the node makes. Titles and comments go into the
     data, because anyone may have written them.
     """
     sentences = []
-    blockers = [f"{one.key} is open: {one.title}" for one in around.waits_for]
-    blockers += map(_dropped, around.drops)
-    if waits_for := [one.key for one in around.waits_for]:
+    blockers = [f"{one.key} is open: {one.title}" for one in surroundings.waits_for]
+    blockers += map(_describe_drop, surroundings.drops)
+    if waits_for := [one.key for one in surroundings.waits_for]:
         sentences.append(
             f"{key} is blocked by {listed(waits_for)}. Its work waits: do not start or close it, "
             "unless a person tells you to start now. Answer what was asked. The end of its last "
             "blocker wakes its assignee."
         )
-    if dropped := [one.key for one in around.drops]:
+    if dropped := [one.key for one in surroundings.drops]:
         sentences.append(
             f"Of the blockers of {key}, these were dropped and not done: {listed(dropped)}. "
             f"If {key} needs their result, ask a person before you do its work."
         )
-    if parts := [one.key for one in around.dropped_parts]:
-        blockers += map(_dropped, around.dropped_parts)
+    if parts := [one.key for one in surroundings.dropped_parts]:
+        blockers += map(_describe_drop, surroundings.dropped_parts)
         sentences.append(
             f"A person has dropped {listed(parts)}, so that work is not missing from {key}. "
             "Do not file it again or replace it, unless a person asks for that."
         )
-    additions = words_among(around.additions, company)
+    additions = words_among(surroundings.additions, company)
     if additions:
         goals = listed(list(dict.fromkeys(one.goal for one in additions)))
         sentences.append(
@@ -54,16 +54,19 @@ def notes_on(key: str, around: Surroundings, company: Company) -> FeatureBriefin
         )
     if (earlier := len(additions) - MAX_ADDITIONS) > 0:
         sentences.append(f"{earlier} earlier additions are left out; `work_get` has them.")
-    texts = [*_fitted(blockers), *_fitted([_added(one) for one in additions[-MAX_ADDITIONS:]])]
+    texts = [
+        *_fit_as_list(blockers),
+        *_fit_as_list([_describe_addition(one) for one in additions[-MAX_ADDITIONS:]]),
+    ]
     return FeatureBriefing(" ".join(sentences), "\n".join(texts))
 
 
-def _dropped(drop: Drop) -> str:
+def _describe_drop(drop: Drop) -> str:
     reason = f"{drop.by} wrote:\n{drop.reason}" if drop.reason else "No reason was given."
     return f"{drop.key} was dropped by {drop.by}: {drop.title}\n{reason}"
 
 
-def _added(one: Addition) -> str:
+def _describe_addition(one: Addition) -> str:
     act = one.act
     start = f"{act.at:%Y-%m-%d %H:%M} UTC, {act.by}"
     if act.field != "comment":
@@ -74,7 +77,7 @@ def _added(one: Addition) -> str:
     return f"{start} wrote on {one.goal}:\n{one.text}{question}"
 
 
-def _fitted(texts: Sequence[str]) -> list[str]:
+def _fit_as_list(texts: Sequence[str]) -> list[str]:
     """Return the texts as list items that together fit into ROOM_CHARS.
 
     Short texts stay whole, and the long ones share the rest. A text's further lines are indented,

@@ -30,7 +30,7 @@ def confined(run: Run) -> Run:
         own = await strangers_copy(access.service, access.only_item) or access.only_item
         if isinstance(args, ListItems):
             args = replace(args, parent=args.parent or own)
-        for key in _named(args):
+        for key in _keys_in_call(args):
             if not (key and await _is_within(access, key, own)):
                 raise Rejected(
                     "own_item_only",
@@ -43,7 +43,7 @@ def confined(run: Run) -> Run:
     return checked
 
 
-def _named(args: Any) -> Iterator[str | None]:
+def _keys_in_call(args: Any) -> Iterator[str | None]:
     """Yield each item key that a call names.
 
     For a call that would create an item without a parent, or remove a parent, yield None. Such an

@@ -77,8 +77,8 @@ async def _with_statuses(access: LogAccess, items: Sequence[Summary]) -> list[di
     source = next((one for one in access.provided if isinstance(one, Statuses)), None)
     statuses = await source.of(keys) if source and keys and not access.by_code else {}
     # The status goes before the other fields, because a long result is cut at the end.
-    starts = {key: {"key": key, "status": status} for key, status in statuses.items()}
-    return [starts.get(item.key, {}) | msgspec.to_builtins(item) for item in items]
+    leading_fields = {key: {"key": key, "status": status} for key, status in statuses.items()}
+    return [leading_fields.get(item.key, {}) | msgspec.to_builtins(item) for item in items]
 
 
 async def get(access: LogAccess, args: Get) -> Answer[Any]:

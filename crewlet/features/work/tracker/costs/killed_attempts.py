@@ -14,7 +14,7 @@ from crewlet.sources.native import TRACKER
 INTERRUPTED: Final = "interrupted"
 """Marks spending that was booked for a dead node. It is also stored as that turn's outcome."""
 
-TYPES: Final = (
+EVENT_TYPES: Final = (
     types.AUXILIARY_SPEND,
     types.AGENT_PHASE_COMPLETED,
     types.AGENT_TURN_COMPLETED,
@@ -23,15 +23,20 @@ TYPES: Final = (
 )
 """The event types that are read. Events with the same timestamp are sorted in this order."""
 
-SIGNS: Final = (types.AGENT_TURN_STARTED, types.AUXILIARY_SPEND, types.TURN_TRIGGER_SKIPPED)
-"""The event types that can suggest a crash; see `is_sign`."""
+CRASH_SIGN_TYPES: Final = (
+    types.AGENT_TURN_STARTED,
+    types.AUXILIARY_SPEND,
+    types.TURN_TRIGGER_SKIPPED,
+)
+"""The event types that can suggest a crash; see `suggests_crash`."""
 
 
-def is_sign(event: Event, ended: Container[str]) -> bool:
+def suggests_crash(event: Event, ended: Container[str]) -> bool:
     """Whether the event suggests that a node has crashed.
 
-    Signs are a second attempt, spending booked for a dead node, and a message skipped as finished
-    by a turn that has no end. `ended` has the ids of the recent turns that have one.
+    That is a second attempt, spending that was booked for a dead node, or a message that was
+    skipped as handled although its turn has no `agent_turn_completed`. `ended` has the ids of the
+    recent turns that have that event.
     """
     if finished := event.value("worked_by", str, ""):
         return finished not in ended
@@ -53,7 +58,7 @@ def uncounted(events: Iterable[Event]) -> Iterator[tuple[str, Event]]:
     unended: dict[str, tuple[AgentTurnStarted, list[Event]]] = {}
     killed_turns: set[str] = set()
     lost_spending: list[Event] = []
-    for event in sorted(events, key=lambda one: (one.timestamp, TYPES.index(one.type))):
+    for event in sorted(events, key=lambda one: (one.timestamp, EVENT_TYPES.index(one.type))):
         turn_id = event.value("turn_id", str, "")
         if event.type == types.AGENT_TURN_STARTED:
             new = event.read(AgentTurnStarted)

@@ -20,20 +20,22 @@ from crewlet.errors import CorruptEvent, StoreUnavailable
 from crewlet.events import Event, types
 from crewlet.events.envelope import decode
 from crewlet.features.work.tracker.costs.killed_attempts import (
+    CRASH_SIGN_TYPES,
+    EVENT_TYPES,
     INTERRUPTED,
-    SIGNS,
-    TYPES,
-    is_sign,
+    suggests_crash,
     uncounted,
 )
 from crewlet.features.work.tracker.costs.recording import ItemCosts, chargeable
 
 SWEEP_S: Final = 60.0
-GRACE: Final = timedelta(seconds=30)
+MIN_AGE: Final = timedelta(seconds=30)
 """A turn that ended more recently than this is left to its own node."""
 FIRST_WINDOW: Final = timedelta(days=1)
 """How far back the first sweep reads, and how far the search for killed attempts does."""
-SWEPT: Final = StoreTable(CONFIG, "wakes.costs", datetime, until="for good", erasure="no_text")
+SWEPT_UNTIL: Final = StoreTable(
+    CONFIG, "wakes.costs", datetime, until="for good", erasure="no_text"
+)
 """The time up to which all turns have been swept. If it is too early, work is only repeated."""
 
 
@@ -53,9 +55,9 @@ class LostCosts:
         An attempt that was killed has no end event. Its cost is taken from the events of its
         phases.
         """
-        until = self._clock.now() - GRACE
+        until = self._clock.now() - MIN_AGE
         has_swept_any = False
-        since = await SWEPT.get(self._broker.store) or until - FIRST_WINDOW
+        since = await SWEPT_UNTIL.get(self._broker.store) or until - FIRST_WINDOW
         ended: set[str] = set()
         async for event in _events(broker, since, types.AGENT_TURN_COMPLETED):
             ended.add(event.value("turn_id", str, ""))
@@ -65,14 +67,16 @@ class LostCosts:
                     if chargeable(event) and (error := await self._costs.append(event)):
                         raise StoreUnavailable(error)
         # A whole day is read only after a sign of a crash.
-        if any([is_sign(one, ended) async for one in _events(broker, since, *SIGNS)]):
+        if any(
+            [suggests_crash(one, ended) async for one in _events(broker, since, *CRASH_SIGN_TYPES)]
+        ):
             has_swept_any = True
-            day = [one async for one in _events(broker, since - FIRST_WINDOW, *TYPES)]
+            day = [one async for one in _events(broker, since - FIRST_WINDOW, *EVENT_TYPES)]
             for key, event in uncounted(day):
                 if error := await self._costs.charge(key, event, INTERRUPTED):
                     raise StoreUnavailable(error)
         if has_swept_any:  # an idle company writes nothing
-            await SWEPT.put(self._broker.store, "", until, check=False)
+            await SWEPT_UNTIL.put(self._broker.store, "", until, check=False)
 
 
 async def _events(broker: RetainsEvents, since: datetime, *kinds: str) -> AsyncIterator[Event]:

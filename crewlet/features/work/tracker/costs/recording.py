@@ -19,10 +19,10 @@ from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.storage.statelog.service import StateLogService
 from crewlet.turns.contract.turn import ItemCost, Turn
 
-READ_S: Final = 0.1
+READ_TIMEOUT_S: Final = 0.1
 """The longest that a turn waits to learn its item's cost."""
 
-FLUSH_S: Final = 2.0
+STOP_TIMEOUT_S: Final = 2.0
 """How long a stop waits for costs that are still being written."""
 
 MAX_WAITING: Final = 10_000
@@ -30,7 +30,7 @@ MAX_WAITING: Final = 10_000
 
 _POSTPONED: Final = frozenset({"defer", "unavailable", "misconfigured", "over_budget"})
 """The outcomes of a turn that will run again. It is recorded only if it used tokens."""
-_FINAL: Final = frozenset({"deleted", "op_reused", "record_too_large"})
+_PERMANENT_REFUSALS: Final = frozenset({"deleted", "op_reused", "record_too_large"})
 """The tracker's refusals after which another try cannot succeed."""
 
 log = structlog.get_logger(__name__)
@@ -55,7 +55,7 @@ class ItemCosts:
 
         floor = self._service.floors.of(self._service.register[TRACKER].stream)
         try:
-            async with asyncio.timeout(READ_S):
+            async with asyncio.timeout(READ_TIMEOUT_S):
                 answer = await self._service.read(
                     questions.COST,
                     queries.OneItem(key=key),
@@ -74,7 +74,7 @@ class ItemCosts:
             self._tasks.start(self.append(event), name="cost")
 
     async def stop(self) -> None:
-        await self._tasks.stop(FLUSH_S)
+        await self._tasks.stop(STOP_TIMEOUT_S)
 
     async def append(self, event: Event) -> str:
         """Record the cost of a chargeable turn.
@@ -109,7 +109,7 @@ class ItemCosts:
             )
             written = await self._service.write(commands.RECORD_TURN, args, by=by, op_id=op_id)
         except (CrewletError, ValueError) as error:
-            if isinstance(error, LogRefusal) and error.code not in _FINAL:
+            if isinstance(error, LogRefusal) and error.code not in _PERMANENT_REFUSALS:
                 return str(error)
             log.warning("cost_not_recorded", turn=turn_id, error=str(error))
             return ""

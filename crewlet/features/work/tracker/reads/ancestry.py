@@ -468,7 +468,7 @@ LAST_ACT: Final = Question(NAME, "last_act", Names, int, _all, _last_act)
 ANCESTRIES: Final = Question(NAME, "trails", Names, Ancestry, _all, _ancestries)
 OPEN_ITEMS: Final = Question(NAME, "open_items", Names, list[str], _all, _open_items)
 OPEN_WRITES: Final = Question(NAME, "open_writes", Names, list[str], _all, _open_writes)
-TRAIL_QUESTIONS: Final = (ANCESTRY, ANCESTRIES, LAST_ACT, OPEN_ITEMS, OPEN_WRITES)
+ANCESTRY_QUESTIONS: Final = (ANCESTRY, ANCESTRIES, LAST_ACT, OPEN_ITEMS, OPEN_WRITES)
 
 
 async def listed_by(
