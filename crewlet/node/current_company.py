@@ -16,10 +16,10 @@ BEHIND: Final = "behind"
 """Facts in a node's lease row: the revision that it runs, and the one that it refused, with the
 reason."""
 
-SHOWN: Final = 200
+MAX_REASON_CHARS: Final = 200
 """Maximum length of a refusal reason in the node's lease row, in characters."""
 
-CLOSE_S: Final = 5.0
+CLOSE_TIMEOUT_S: Final = 5.0
 
 
 class CurrentCompany:
@@ -34,10 +34,10 @@ class CurrentCompany:
         self.company = company
         self.status = RevisionStatus()
         self.build_handlers = build_handlers
-        self.fixed_facts: dict[str, str] = {}  # those of `facts` that no revision changes
+        self.fixed_facts: dict[str, str] = {}  # lease facts that no revision changes
         self._held: SeatHandlers | None = None
         self._releases = Tasks()
-        self._stored: Mapping[str, str] = {}  # `.env` as it was when the handlers were built
+        self._env_at_build: Mapping[str, str] = {}  # `.env` as it was when the handlers were built
         self.folder = Path()
         """Where `build_handlers` looks for relative paths and modules."""
         self.file: Path | None = None
@@ -54,26 +54,26 @@ class CurrentCompany:
 
     def variables_changed(self) -> bool:
         """Whether `.env` differs from what it was when the handlers were built."""
-        return env_file.read(self.folder) != self._stored
+        return env_file.read(self.folder) != self._env_at_build
 
     def load_handlers(self) -> None:
         """Build the handlers of the company that the node was created with."""
-        self._hold(self.build_handlers(self.company))
+        self._use_handlers(self.build_handlers(self.company))
 
     def switch(self, revision: Revision, company: Company, handlers: SeatHandlers) -> None:
         """Replace company, handlers and status in one step."""
         self.company = company
-        self._hold(handlers)
+        self._use_handlers(handlers)
         self.status = self.status.taken(revision)
 
     async def close(self) -> None:
         """Close the handlers' connections."""
         self._release()
-        await self._releases.stop(CLOSE_S)
+        await self._releases.stop(CLOSE_TIMEOUT_S)
 
-    def _hold(self, handlers: SeatHandlers) -> None:
+    def _use_handlers(self, handlers: SeatHandlers) -> None:
         """Make these the current handlers, and release the connections of the previous ones."""
-        self._stored = env_file.read(self.folder)
+        self._env_at_build = env_file.read(self.folder)
         handlers.hold_connections()
         self._release()
         self.handlers = self._held = handlers
@@ -88,6 +88,6 @@ class CurrentCompany:
         status = self.status
         facts = {REVISION: str(status.number)} if status.number else {}
         if status.wanted:
-            reason = " ".join(status.reason.split())[:SHOWN]
+            reason = " ".join(status.reason.split())[:MAX_REASON_CHARS]
             facts[BEHIND] = f"{status.state} at revision {status.wanted}: {reason}"
         return {**self.fixed_facts, **facts}

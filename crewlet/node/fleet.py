@@ -25,10 +25,10 @@ from crewlet.node.core import NodeCore
 from crewlet.node.current_company import BEHIND, REVISION
 from crewlet.node.webhooks.ingress import WebhookEdge
 
-KNOWN: Final = 20
+MAX_LISTED_NODES: Final = 20
 """Maximum number of nodes that a note lists."""
 
-SHOWN: Final = 64
+MAX_QUOTED_CHARS: Final = 64
 """Maximum length of user input that an error repeats, in characters."""
 
 MISSED_S: Final = 24 * 3600.0
@@ -260,17 +260,17 @@ class FleetService:
     async def drain(self) -> str:
         """Release all seats and acquire none until `undrain`. The process keeps running."""
         self._check_serving()
-        before = self._runtime().info.draining
+        was_draining = self._runtime().info.draining
         self._edge.draining = True
         self._runtime().set_draining(on=True)
-        if before:
+        if was_draining:
             return "already draining; `crewlet node ls` shows the progress"
         own = self._core.node_id
         rows = await self.nodes()
         others = [row.id for row in rows if row.state == "serving" and row.id != own]
         if not others:
             return "its seats stop when their turns end: no other node can take them"
-        return f"its seats go to {', '.join(others[:KNOWN])} as their turns end"
+        return f"its seats go to {', '.join(others[:MAX_LISTED_NODES])} as their turns end"
 
     async def undrain(self) -> str:
         """Acquire seats again."""
@@ -287,7 +287,7 @@ class FleetService:
         for name, value in changed.items():
             if not is_filter(name):  # a placement rule could not refer to it
                 rule = "use lower-case letters, digits and '_'"
-                raise NodeRefused(f"{name[:SHOWN]!r} is not a valid label name: {rule}")
+                raise NodeRefused(f"{name[:MAX_QUOTED_CHARS]!r} is not a valid label name: {rule}")
             if value and (not value.isprintable() or value != value.strip()):
                 raise NodeRefused(f"the value of {name} must be one line without outer spaces")
         labels = {**self._runtime().info.labels, **changed}

@@ -31,7 +31,7 @@ ANY_WORKER: Final = Demand(role=WORKERS)
 DATA: Final = "data"
 ANY_DATA_NODE: Final = Demand(role=DATA)
 
-SETTLE_S: Final = 1.0
+JOIN_DELAY_S: Final = 1.0
 """How long a node that joins a shared broker waits before it acquires seats. Without the wait, the
 first of several nodes that start together would acquire them all."""
 
@@ -128,7 +128,7 @@ class FleetSpecBuilder:
             timing=settings.lease,
             strategy=strategy,
             seal=seal,
-            settle_s=0.0 if self._core.alone else SETTLE_S,
+            settle_s=0.0 if self._core.alone else JOIN_DELAY_S,
             tell=listener.on_event,
             protocol=self._core.protocol,
         )
@@ -151,8 +151,8 @@ class FleetSpecBuilder:
 
     def _companions_of(self, handle: str) -> list[SingletonSpec]:
         wanted = (one for one in self._companions if one.when(handle))
-        of_seat = (Singleton(f"{one.name} {handle}", partial(one.run, handle)) for one in wanted)
-        return [SingletonSpec(one.name, partial(self._run, one)) for one in of_seat]
+        singletons = (Singleton(f"{one.name} {handle}", partial(one.run, handle)) for one in wanted)
+        return [SingletonSpec(one.name, partial(self._run, one)) for one in singletons]
 
     async def _run(self, singleton: Singleton, lease: SeatLease) -> None:
         await self._core.chores.run(singleton.chore(lease, self._core.clock))

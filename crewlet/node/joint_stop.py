@@ -1,6 +1,6 @@
-"""Keeps a stopping member's server up for the other nodes that are stopping too.
+"""Keeps a stopping node's embedded broker server up while other nodes of the cluster stop too.
 
-If the first nodes to finish took their servers along, the last one would have no majority, and
+If the first nodes to finish stopped their servers at once, the last one would have no majority, and
 could neither record its running turns nor release its leases.
 """
 
@@ -11,7 +11,7 @@ from actors.fleet.spec import LEAVING
 from actors.machines.lease_cache import LeaseCache
 from actors.ports import Clock
 
-LOOK_S: Final = 0.05
+POLL_S: Final = 0.05
 
 SEATLESS_S: Final = 2.0
 """How long to wait for a draining node without seats. After `crewlet node drain` it never stops."""
@@ -36,4 +36,4 @@ async def wait_for_stopping_peers(
             deadline = now + SEATLESS_S
         if not draining or now >= deadline:
             return 0.0 if peers else LINGER_S
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)

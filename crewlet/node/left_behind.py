@@ -14,22 +14,22 @@ from crewlet.node.seats.removed_seats import NAMED
 from crewlet.node.seats.unseated import unseated
 from crewlet.turns.runs.state_machine import RunState
 
-WAIT_S: Final = 2.0
+TIMEOUT_S: Final = 2.0
 """The time limit for finding the warnings, which must not hold up a start or a revision."""
 
 
 async def left_behind(node: NodeParts, company: Company) -> list[str]:
     """Return the warnings. Call it before the node switches to `company`."""
-    found: list[str] = []
+    warnings: list[str] = []
     with suppress(Refused, StoreUnavailable, TimeoutError):
-        async with asyncio.timeout(WAIT_S):
-            found += await _requests(node, company)
-            found += await _logins(node, company)
-    more = len(found) - NAMED
-    return [*found[:NAMED], f"and {more} more"] if more > 0 else found
+        async with asyncio.timeout(TIMEOUT_S):
+            warnings += await _request_warnings(node, company)
+            warnings += await _login_warnings(node, company)
+    more = len(warnings) - NAMED
+    return [*warnings[:NAMED], f"and {more} more"] if more > 0 else warnings
 
 
-async def _requests(node: NodeParts, company: Company) -> list[str]:
+async def _request_warnings(node: NodeParts, company: Company) -> list[str]:
     """Warn of each agent that `company` removes while it has open requests."""
     removed = {seat.handle for seat in node.company.agents()}
     removed -= {seat.handle for seat in company.agents()}
@@ -42,7 +42,7 @@ async def _requests(node: NodeParts, company: Company) -> list[str]:
     ]
 
 
-async def _logins(node: NodeParts, company: Company) -> list[str]:
+async def _login_warnings(node: NodeParts, company: Company) -> list[str]:
     """Warn of each active person whose human seat `company` lacks."""
     if not (company.iam and node.company.iam):
         return []

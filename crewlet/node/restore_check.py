@@ -9,7 +9,7 @@ from actors.ports import Unavailable
 from actors.tasks import Tasks
 from crewlet.errors import BrokerRefused, StoreUnavailable
 
-AGAIN_S: Final = 2.0
+RETRY_S: Final = 2.0
 """The wait before the check is repeated, if the broker has not answered."""
 
 REASON: Final = (
@@ -41,4 +41,4 @@ class RestoreCheck:
                 if await self._needs_migration():
                     self._on_failure(REASON)
                 return
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_S)

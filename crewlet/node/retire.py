@@ -48,7 +48,7 @@ RETIREMENT: Final = "retirement"
 OWNER: Final = ":retirement"
 """Suffix of the owner in the lease of a seat that is being retired."""
 
-BOXES: Final = (topics.inbox_of, topics.control_of, topics.reflect_of)
+SEAT_MAILBOXES: Final = (topics.inbox_of, topics.control_of, topics.reflect_of)
 
 log = structlog.get_logger(__name__)
 
@@ -101,27 +101,27 @@ class Retirement:
             if await self._wanted() is None:
                 why = f"{self._core.node_id} is not at the active revision; see `crewlet node ls`"
                 raise Refused("not_now", why, exit=1)
-            known = await self._roster.of(handle)
-            if known is not None and known.record.state != "retired":
+            entry = await self._roster.of(handle)
+            if entry is not None and entry.record.state != "retired":
                 with suppress(Conflict):
-                    await self._retire(handle, known, own_lease, is_ordered=True)
-            known = await self._roster.of(handle)
-            return None if known is None else known.record
+                    await self._retire(handle, entry, own_lease, is_forced=True)
+            entry = await self._roster.of(handle)
+            return None if entry is None else entry.record
 
     async def sweep(self, own_lease: SeatLease) -> None:
         """Check once every seat that is in the roster, has a mailbox or is in the company."""
         await self._release_leftovers(own_lease)
-        wanted = await self._wanted()
-        if wanted is None:
+        active_agents = await self._wanted()
+        if active_agents is None:
             return
-        known = await self._roster.all()
-        boxes = await self._message_counts()
-        mail = {handle: sum(counts.values()) for handle, counts in boxes.items()}
-        for handle in sorted({*known, *mail, *wanted}):
+        roster = await self._roster.all()
+        mailboxes = await self._message_counts()
+        message_counts = {handle: sum(counts.values()) for handle, counts in mailboxes.items()}
+        for handle in sorted({*roster, *message_counts, *active_agents}):
             if not own_lease.may_start(self._core.clock.monotonic()):
                 return
-            await self._check_seat(handle, known, mail, wanted, own_lease)
-            if handle in wanted and topics.inbox_of(handle) not in boxes.get(handle, {}):
+            await self._check_seat(handle, roster, message_counts, active_agents, own_lease)
+            if handle in active_agents and topics.inbox_of(handle) not in mailboxes.get(handle, {}):
                 await self._recreate_inbox(handle)
 
     async def _wanted(self) -> frozenset[str] | None:
@@ -144,32 +144,34 @@ class Retirement:
     async def _check_seat(
         self,
         handle: str,
-        known: Mapping[str, RosterEntry | None],
-        mail: Mapping[str, int],
-        wanted: frozenset[str],
+        roster: Mapping[str, RosterEntry | None],
+        message_counts: Mapping[str, int],
+        active_agents: frozenset[str],
         own_lease: SeatLease,
     ) -> None:
         """Take the next step for one seat: update its record, retire it, or do nothing.
 
-        `known` is the roster, `mail` counts the messages of each seat that has a mailbox, and
-        `wanted` has the agent seats of the active revision.
+        `roster` is the roster, `message_counts` counts the messages of each seat that has a
+        mailbox, and `active_agents` has the agent seats of the active revision.
         """
-        stored = known.get(handle)
-        if stored is None and handle in known:
+        stored = roster.get(handle)
+        if stored is None and handle in roster:
             return  # a later version wrote the record, and this one cannot read it
         record = None if stored is None else stored.record
         now = self._core.clock.now()
-        step = next_step(record, wanted=handle in wanted, listed=handle in mail, now=now)
+        step = next_step(
+            record, wanted=handle in active_agents, listed=handle in message_counts, now=now
+        )
         try:
             if isinstance(step, SeatRecord):
                 await self._roster.write(handle, step, stored)
                 if step.state == "absent":
-                    log.info("seat_absent", seat=handle, mail=mail.get(handle, 0))
+                    log.info("seat_absent", seat=handle, mail=message_counts.get(handle, 0))
                     await self._announce_removal(handle, step)
             elif isinstance(step, Retire) and stored is not None:
                 is_begun = stored.record.state == "retiring"
                 if is_begun or not (await self._removed.of(handle, stored.record)).holds:
-                    await self._retire(handle, stored, own_lease, is_ordered=is_begun)
+                    await self._retire(handle, stored, own_lease, is_forced=is_begun)
         except Conflict:
             return  # the seat is being registered: the next sweep checks it again
 
@@ -183,17 +185,19 @@ class Retirement:
             summary = f"{seat.text}; {way_out(handle)}"
         else:
             summary = f"{handle} was removed, and is retired at {at:%Y-%m-%d %H:%M:%S} UTC"
-        mail = seat.holds.get(MESSAGE, 0)
-        body = SeatRetirementScheduled(agent_role=handle, delete_at=at, mail=mail, summary=summary)
+        message_counts = seat.holds.get(MESSAGE, 0)
+        body = SeatRetirementScheduled(
+            agent_role=handle, delete_at=at, mail=message_counts, summary=summary
+        )
         now = self._core.clock.now()
         await self._core.queue.record(Event.new(body.TYPE, at=now, trace=Trace.root(), body=body))
 
     async def _retire(
-        self, handle: str, known: RosterEntry, own_lease: SeatLease, *, is_ordered: bool
+        self, handle: str, entry: RosterEntry, own_lease: SeatLease, *, is_forced: bool
     ) -> None:
         """End the seat's tasks and delete the seat, under its lease. Do nothing if it has an owner.
 
-        With `is_ordered`, the seat is deleted even if it still holds something, such as messages.
+        With `is_forced`, the seat is deleted even if it still holds something, such as messages.
         """
         seat_lease = await self._acquire(handle, own_lease)
         if seat_lease is None:
@@ -201,25 +205,25 @@ class Retirement:
         try:
             # Without a time limit, because the inbox may be long.
             if await self._end_tasks(handle, partial(self._is_removed, handle)):
-                await self._delete(handle, known, own_lease, is_ordered=is_ordered)
+                await self._delete(handle, entry, own_lease, is_forced=is_forced)
         finally:
             await self._release(seat_lease)
 
     async def _is_removed(self, handle: str) -> bool:
         """Whether the active revision lacks the seat. False if this node cannot tell."""
-        wanted = await self._wanted()
-        return wanted is not None and handle not in wanted
+        active_agents = await self._wanted()
+        return active_agents is not None and handle not in active_agents
 
     async def _delete(
-        self, handle: str, known: RosterEntry, own_lease: SeatLease, *, is_ordered: bool
+        self, handle: str, entry: RosterEntry, own_lease: SeatLease, *, is_forced: bool
     ) -> None:
-        """Delete the seat within WORK_S, unless it holds something and `is_ordered` is false."""
+        """Delete the seat within WORK_S, unless it holds something and `is_forced` is false."""
         try:
             async with asyncio.timeout(WORK_S):
                 # Read under the seat's lease, when no turn can add anything.
-                holds = (await self._removed.of(handle, known.record)).holds
-                if is_ordered or not holds:
-                    await self._destroy(handle, known, holds.get(MESSAGE, 0), own_lease)
+                holds = (await self._removed.of(handle, entry.record)).holds
+                if is_forced or not holds:
+                    await self._destroy(handle, entry, holds.get(MESSAGE, 0), own_lease)
         except TimeoutError:
             log.warning("seat_not_retired_in_time", seat=handle)
         finally:
@@ -241,19 +245,19 @@ class Retirement:
             return None
 
     async def _destroy(
-        self, handle: str, known: RosterEntry, mail: int, own_lease: SeatLease
+        self, handle: str, entry: RosterEntry, message_counts: int, own_lease: SeatLease
     ) -> None:
         """Delete the seat's mailboxes. Raises Conflict if the seat was added again meanwhile."""
         roster = self._roster
         clock = self._core.clock
         by = self._core.node_id
-        record = retirement.retiring(known.record, by=by, now=clock.now(), mail=mail)
-        stored = await roster.write(handle, record, known)
+        record = retirement.retiring(entry.record, by=by, now=clock.now(), mail=message_counts)
+        stored = await roster.write(handle, record, entry)
         if not await self._is_removed(handle):  # added again while the lease was acquired
             await roster.write(handle, retirement.spared(record), stored)
             return
         await self._runs.end_all(handle, f"the company has no agent {handle} any more")
-        for box in BOXES:
+        for mailbox_of in SEAT_MAILBOXES:
             # Write the record again. A node that adds the seat then waits for a further
             # `roster.WAIT_S`, which is longer than this deletion may take.
             record = retirement.retiring(record, by=by, now=clock.now())
@@ -261,7 +265,7 @@ class Retirement:
             if not own_lease.may_settle(clock.monotonic()):
                 log.warning("retirement_aborted", seat=handle)
                 return
-            await self._core.broker.delete(box(handle))
+            await self._core.broker.delete(mailbox_of(handle))
         for erase in self._erasers:
             await erase(handle)
         await self._announce(handle, record)
@@ -301,8 +305,8 @@ class Retirement:
             if last is None or last.record.state != "present":
                 return
             log.error("retired_seat_came_back", seat=handle)
-            for box in BOXES:
-                await self._core.broker.ensure(box(handle))
+            for mailbox_of in SEAT_MAILBOXES:
+                await self._core.broker.ensure(mailbox_of(handle))
         except (CrewletError, BrokerError) as error:
             log.error("retired_seat_not_restored", seat=handle, error=str(error))
 

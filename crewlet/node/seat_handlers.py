@@ -63,14 +63,14 @@ class SeatHandlers:
 
     def hold_connections(self) -> None:
         """Keep the connections to models open between turns, until `release_connections`."""
-        for chain in self._chains():
-            chain.hold()
+        for connections in self._model_connections():
+            connections.hold()
 
     async def release_connections(self) -> None:
         """Close the connections to models. A turn that still runs keeps its own until it ends."""
-        await asyncio.gather(*(chain.release() for chain in self._chains()))
+        await asyncio.gather(*(connections.release() for connections in self._model_connections()))
 
-    def _chains(self) -> set[Any]:
+    def _model_connections(self) -> set[Any]:
         """Return the connections to models of all handlers that have any."""
         return {getattr(one, "model_connections", None) for one in self._handlers.values()} - {None}
 

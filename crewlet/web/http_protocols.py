@@ -45,23 +45,23 @@ class _Limits(asyncio.Protocol):
             transport.write(_raw_response(503, "busy", "too many connections"))
             transport.close()
             return
-        self._arm()
+        self._start_head_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._disarm()
+        self._stop_head_timer()
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
         super().data_received(data)
         if self._between_requests():
-            self._arm()
+            self._start_head_timer()
         else:
-            self._disarm()
+            self._stop_head_timer()
 
     def _hand_over(self) -> None:
         """Stop the head timer for good, because another protocol takes the connection."""
         self._upgraded = True
-        self._disarm()
+        self._stop_head_timer()
 
     def _end_request(self) -> None:
         """Wake the body's reader: no more data will come."""
@@ -72,11 +72,11 @@ class _Limits(asyncio.Protocol):
     def _between_requests(self) -> bool:
         return self.cycle is None or self.cycle.response_complete
 
-    def _arm(self) -> None:
+    def _start_head_timer(self) -> None:
         if self._head_timer is None and not self._upgraded and not self.transport.is_closing():
             self._head_timer = self.loop.call_later(self._head_s, self._on_head_timeout)
 
-    def _disarm(self) -> None:
+    def _stop_head_timer(self) -> None:
         if self._head_timer is not None:
             self._head_timer.cancel()
             self._head_timer = None

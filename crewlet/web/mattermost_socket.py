@@ -40,8 +40,8 @@ FIRST_WAIT_S: Final = 0.5
 CLOSE_S: Final = 2.0
 
 # The library's debug log would include the access token in handshakes and frames.
-_SILENT: Final = logging.getLogger("crewlet.web.mattermost_socket.wire")
-_SILENT.setLevel(logging.CRITICAL + 1)
+_SILENT_LOGGER: Final = logging.getLogger("crewlet.web.mattermost_socket.wire")
+_SILENT_LOGGER.setLevel(logging.CRITICAL + 1)
 
 log = structlog.get_logger()
 
@@ -53,7 +53,7 @@ class MattermostSocket:
         self,
         url: str,
         token: Secret,
-        ear: PostReceiver,
+        receiver: PostReceiver,
         *,
         first_wait_s: float = FIRST_WAIT_S,
         services: NodeServices | None = None,
@@ -61,13 +61,13 @@ class MattermostSocket:
         self._url = url
         self._token = token
         self._feed = MattermostFeed(
-            url, token, ear, services or NodeServices(), first_wait_s=first_wait_s
+            url, token, receiver, services or NodeServices(), first_wait_s=first_wait_s
         )
         self.status = self._feed.status
         self._backoff = Backoff(first_wait_s, LONGEST_WAIT_S)
         self._waits = self._backoff.waits()
         self._connection_id = ""
-        self._next = 0  # the sequence number of the next expected frame
+        self._next_seq = 0  # the sequence number of the next expected frame
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -106,14 +106,14 @@ class MattermostSocket:
             await asyncio.sleep(wait_s)
 
     async def _listen(self) -> None:
-        url = address(self._url, self._connection_id, self._next)
+        url = address(self._url, self._connection_id, self._next_seq)
         async with connect(
             url,
             additional_headers={"Authorization": f"Bearer {self._token.reveal()}"},
             max_size=FRAME_BYTES,
             max_queue=16,
             close_timeout=CLOSE_S,
-            logger=_SILENT,
+            logger=_SILENT_LOGGER,
             **network.websocket_options(url),
         ) as connection:
             await self._read_frames(connection)
@@ -147,7 +147,7 @@ class MattermostSocket:
             log.warning("mattermost_frame_unreadable", error=type(error).__name__)
             return
         event = fields.text(frame, "event")
-        if (fields.number(frame, "seq") or 0) > self._next:
+        if (fields.number(frame, "seq") or 0) > self._next_seq:
             self._feed.fell_behind()
         if event == "hello":
             self._on_hello(frame)
@@ -173,12 +173,12 @@ class MattermostSocket:
         self._waits = self._backoff.waits()
         number = fields.at(frame, "seq")
         if isinstance(number, int) and not isinstance(number, bool):
-            self._next = number + 1
+            self._next_seq = number + 1
 
     def _reset_resume(self) -> None:
         """Start afresh on the next connection, as the server may have dropped the old id."""
         self._connection_id = ""
-        self._next = 0
+        self._next_seq = 0
 
     def _next_backoff(self) -> float:
         """Return the next backoff, with jitter so that nodes do not all reconnect at once."""
@@ -197,7 +197,7 @@ def address(url: str, connection_id: str = "", following: int = 0) -> str:
 @asynccontextmanager
 async def listening(
     integration: MattermostIntegration | None,
-    ear: PostReceiver,
+    receiver: PostReceiver,
     services: NodeServices | None = None,
 ) -> AsyncIterator[Sequence[FeedStatus]]:
     """Run one websocket client per access token during the block, and yield their states."""
@@ -205,7 +205,7 @@ async def listening(
         yield ()
         return
     sockets = [
-        MattermostSocket(integration.url, token, ear, services=services)
+        MattermostSocket(integration.url, token, receiver, services=services)
         for token in integration.access_tokens()
     ]
     for socket in sockets:

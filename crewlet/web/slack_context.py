@@ -19,11 +19,11 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 from crewlet.sources.slack.events import ANSWER, CHANNEL_KIND, THREAD, identifier, stamp
 
-TWIN_WAIT_S: Final = 1.0
+MESSAGE_EVENT_WAIT_S: Final = 1.0
 """How long the first mention in a channel waits for the `message` event of the same text."""
 
 POLL_S: Final = 0.1
-WITHIN_S: Final = 2.0
+CONTEXT_TIMEOUT_S: Final = 2.0
 """Slack repeats a delivery that is not answered within 3 s."""
 
 _NO_KIND: Final = "none"
@@ -47,15 +47,15 @@ class SlackContext:
         event = fields.obj(payload, "event")
         found = dict[str, str]()
         try:
-            async with asyncio.timeout(WITHIN_S):
+            async with asyncio.timeout(CONTEXT_TIMEOUT_S):
                 match fields.text(event, "type"):
                     case "message":
-                        await self._learn(event)
+                        await self._store_facts(event)
                     case "app_mention" if not fields.text(event, "channel_type"):
                         found[CHANNEL_KIND] = await self._await_kind(identifier(event, "channel"))
                     case "reaction_added" if self._is_answer(event):
                         found[ANSWER] = "true"
-                        await self._locate(fields.obj(event, "item"), found)
+                        await self._add_channel_and_thread(fields.obj(event, "item"), found)
         except (StoreUnavailable, TimeoutError) as error:
             log.debug("slack_context_unavailable", error=type(error).__name__)
         return {name: value for name, value in found.items() if value not in ("", _NO_KIND)}
@@ -69,7 +69,7 @@ class SlackContext:
         sender = identifier(event, "user")
         return self._is_agent(author) and not self._is_agent(sender)
 
-    async def _learn(self, event: Payload) -> None:
+    async def _store_facts(self, event: Payload) -> None:
         """Store a message's channel type and, for an agent's reply, its thread."""
         channel = identifier(event, "channel")
         kind = fields.name(event, "channel_type")
@@ -81,13 +81,13 @@ class SlackContext:
 
     async def _await_kind(self, channel: str) -> str:
         """Return the channel's type, waiting briefly for a `message` event to store it."""
-        for _ in range(round(TWIN_WAIT_S / POLL_S)):
+        for _ in range(round(MESSAGE_EVENT_WAIT_S / POLL_S)):
             if kind := await self._get(channel):
                 return kind
             await asyncio.sleep(POLL_S)
         return (await FACTS.claim(self._store, _key(channel), _NO_KIND)).value
 
-    async def _locate(self, item: Payload, found: dict[str, str]) -> None:
+    async def _add_channel_and_thread(self, item: Payload, found: dict[str, str]) -> None:
         """Add to `found` the channel type and the thread of the message that got a reaction."""
         channel = identifier(item, "channel")
         found[CHANNEL_KIND] = await self._get(channel)

@@ -495,7 +495,7 @@ def test_the_guide_has_every_reason_of_why():
     import crewlet.node.verbs.seats.why_rules as module
 
     codes = set(re.findall(r'Reason\(\s*"(\w+)"', Path(module.__file__).read_text()))
-    codes |= {health.STORAGE_FULL, health.SERVER_DOWN, *module._REQUESTS.values()}
+    codes |= {health.STORAGE_FULL, health.SERVER_DOWN, *module._REQUEST_CODES.values()}
     codes.add("landing")  # from `Parts.reasons`
     codes |= set(re.findall(r'found\["(\w+)"\] = ', inspect.getsource(Pace.waits)))
     text = (GUIDE.parents[1] / "reference/troubleshooting.md").read_text()

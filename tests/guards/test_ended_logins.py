@@ -163,7 +163,7 @@ async def test_a_token_neither_outlives_its_maker_nor_makes_others_without_end()
     near, _ = await two_nodes()
     create = near.auth.tokens.create
     grant = first = (await create("t", "admin", 100, "ann"))[0]
-    for number in range(tokens.MOST_MAKERS):
+    for number in range(tokens.MAX_TOKEN_CHAIN):
         grant, _ = await create(f"t{number}", "admin", DAY_S, "ann", maker=grant)
     assert (grant.expires_at, grant.makers[0]) == (first.expires_at, first.id)
     for name, maker in [("more", grant), ("t", None), ("No Name", None)]:
@@ -172,7 +172,7 @@ async def test_a_token_neither_outlives_its_maker_nor_makes_others_without_end()
 
 @virtual
 async def test_a_persons_tokens_and_logins_are_limited_and_no_others(monkeypatch):
-    monkeypatch.setattr(tokens, "MOST_OF_A_PERSON", 2)
+    monkeypatch.setattr(tokens, "MAX_PER_PERSON", 2)
     near, _ = await two_nodes()
     store, ann, bob = near.auth.tokens, Holder("ann", "1", 1), Holder("bob", "2", 1)
     codes = []
@@ -231,7 +231,7 @@ async def test_wrong_secrets_put_little_load_on_the_store():
 )
 @virtual
 async def test_an_assistant_needs_a_token_and_a_free_place(kind, calls, code, monkeypatch):
-    monkeypatch.setattr(mcp_endpoint, "MOST_CALLS", calls)
+    monkeypatch.setattr(mcp_endpoint, "MAX_CONCURRENT_CALLS", calls)
     near, _ = await two_nodes()
     _, secret = await near.auth.tokens.create("ci", "operator", 100, "ann", kind)
     name = f"{near.login.cookie}=" if kind == "session" else "Bearer "

@@ -26,7 +26,7 @@ async def test_a_person_who_was_logged_out_makes_no_token(caller, is_refused, mo
     bindings = SimpleNamespace(person=AsyncMock(return_value=ada))
     node = SimpleNamespace(company=SimpleNamespace(iam=True), bindings=bindings)
     monkeypatch.setattr(token, "holder_of", lambda person: person)
-    holder = token._holder(node, token.NewToken("laptop", person="ada"), caller)
+    holder = token._new_token_holder(node, token.NewToken("laptop", person="ada"), caller)
     if is_refused:
         with pytest.raises(Refused):
             await holder

@@ -186,7 +186,7 @@ def test_an_interrupted_replay_is_not_published_twice(
     """The copy was stored, the dead letter was not dropped, and the broker has forgotten the copy's
     id. The copy is found in the mailbox or in the ledger."""
 
-    monkeypatch.setattr(dead_letter_alarm, "REPLAYS_S", HOUR)
+    monkeypatch.setattr(dead_letter_alarm, "REPLAY_CHECK_S", HOUR)
 
     async def test(scene: Talk) -> None:
         scene.work = broken
@@ -220,7 +220,7 @@ def test_an_interrupted_replay_is_not_published_twice(
 def test_a_replay_that_never_reached_the_broker_can_be_repeated(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(dead_letter_alarm, "REPLAYS_S", HOUR)
+    monkeypatch.setattr(dead_letter_alarm, "REPLAY_CHECK_S", HOUR)
 
     async def test(scene: Talk) -> None:
         scene.work = broken

@@ -197,7 +197,7 @@ def test_a_webhook_and_its_turn_cost_exactly_these_requests(
 def test_a_request_with_an_id_costs_seven_messages(tmp_path, monkeypatch):
     """The inbox's purge is not counted: all turns of a second share it."""
     monkeypatch.setattr(leased_remover, "REMOVE_EVERY_S", 0.0)
-    monkeypatch.setattr(answers, "FIRST_READ_S", 30.0)
+    monkeypatch.setattr(answers, "FIRST_READ_DELAY_S", 30.0)
 
     async def work(_):
         return "done"

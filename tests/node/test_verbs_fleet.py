@@ -10,7 +10,7 @@ from actors.system import Address, run_virtual
 from crewlet import topics
 from crewlet.errors import NodeRefused
 from crewlet.node.verbs import dispatcher
-from crewlet.node.verbs.streaming import FORGOTTEN_S, StreamedReplies
+from crewlet.node.verbs.streaming import ABANDONED_AFTER_S, StreamedReplies
 from crewlet.turn import Turn
 from tests.node.operated import COMPANY, Operated, Row, on_nodes
 
@@ -296,7 +296,7 @@ def test_a_stream_is_closed_when_its_reader_leaves_or_dies() -> None:
         await other.node.broker.ask(
             topics.node_control(mine.node.node_id), msgspec.json.encode(asked), wanted=1, within_s=5
         )
-        await asyncio.sleep(FORGOTTEN_S - 1)
+        await asyncio.sleep(ABANDONED_AFTER_S - 1)
         assert mine.dispatcher._streams._open
         await asyncio.sleep(2)
         assert not mine.dispatcher._streams._open and await watched() == "no trace was running"
@@ -341,7 +341,7 @@ def test_a_stream_whose_reader_has_paused_too_long_does_not_start_again() -> Non
         _, other = owner(*nodes)
         rows = other.rows("trace.on", handle="dev")
         seen = [await anext(rows)]
-        await asyncio.sleep(FORGOTTEN_S + 1)
+        await asyncio.sleep(ABANDONED_AFTER_S + 1)
         with pytest.raises(Refused, match="write it to a file"):
             async with asyncio.timeout(60):
                 async for row in rows:
@@ -533,7 +533,7 @@ def test_a_node_answers_malformed_requests_with_a_failure() -> None:
 
 
 def test_an_oversized_reply_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dispatcher, "MOST_BYTES", 200)
+    monkeypatch.setattr(dispatcher, "MAX_REPLY_BYTES", 200)
 
     async def test(*nodes: Operated) -> None:
         one, _ = nodes

@@ -237,7 +237,7 @@ def test_the_scheduler_ran_until_the_last_renewal_of_its_session(tmp_path):
 
 
 def test_an_expiry_stays_if_a_long_inbox_may_have_its_task(tmp_path, monkeypatch):
-    monkeypatch.setattr(evidence, "MOST_PEEKED", 1)
+    monkeypatch.setattr(evidence, "MAX_PEEKED", 1)
 
     async def test(rows):
         await rows.publish("first", day(1))

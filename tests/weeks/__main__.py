@@ -37,7 +37,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as data, pytest.MonkeyPatch.context() as patch:
         clock = SteppedClock(START)
         speed_up(patch, clock)
-        patch.setattr(sweep, "LOOK_S", 0.2)
+        patch.setattr(sweep, "POLL_S", 0.2)
         story = Story(Path(data), clock, seed)
         asyncio.run(story.play())
     books = story.books

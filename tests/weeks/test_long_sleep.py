@@ -21,7 +21,7 @@ def test_a_sleep_of_40_days_ends_once_with_all_that_came_before_it(tmp_path, mon
     """The signal comes on the first day and is read after the sleep. The node restarts twice."""
     clock = SteppedClock(START)
     speed_up(monkeypatch, clock)
-    monkeypatch.setattr(sweep, "LOOK_S", 0.2)
+    monkeypatch.setattr(sweep, "POLL_S", 0.2)
     calls = Counter()
 
     async def handler(turn):

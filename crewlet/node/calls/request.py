@@ -63,18 +63,24 @@ async def _answer(
     rows = [row async for row in node.answers.follow(waiter, timeout_s)]
     if not rows or not rows[-1].final:
         raise NodeRefused(f"the node stopped before {handle} answered the task {waiter.event_id}")
-    *before, last = rows
+    *earlier_rows, last = rows
     if check and last.outcome == "ack" and last.verdict == "failed":
         raise check_failed(handle, waiter.event_id, last.work or "", last.answer)
     if last.outcome == "ack":
         return last.answer or ""
     if last.outcome == "timeout":
         # Add the latest progress, unless that is a wait for colleagues, which `where` reports.
-        since = f"; last: {_text(handle, before[-1])}" if before and not before[-1].awaits else ""
+        last_progress = (
+            f"; last: {_text(handle, earlier_rows[-1])}"
+            if earlier_rows and not earlier_rows[-1].awaits
+            else ""
+        )
         where = where_task_waits(last.awaits or ())
         if (row := waiter.task) and row.due_at and row.due_at > node.clock.now():
             where = f"the task is delayed until {row.due_at:%Y-%m-%d %H:%M:%S} UTC"
-        raise TimeoutError(f"{handle} did not answer within {timeout_s:g} s; {where}{since}")
+        raise TimeoutError(
+            f"{handle} did not answer within {timeout_s:g} s; {where}{last_progress}"
+        )
     raise TaskFailed(
         _text(handle, last), outcome=last.outcome, event_id=waiter.event_id, reason=last.reason
     )

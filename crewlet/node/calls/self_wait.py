@@ -13,7 +13,10 @@ from crewlet.turns.running import TurnRegistry
 
 
 def waiting_turn(turns: TurnRegistry) -> NodeTurnContext | None:
-    """Return the turn of this node whose handler awaits the caller, or None."""
+    """Return the turn whose handler is waiting for the current asyncio task, or None.
+
+    A task that a handler started in the background does not block the turn, unless it runs a step.
+    """
     context = CALLING.get()
     if context is None or context.over or turns.desk_of(context.turn_id) is not context:
         return None
@@ -39,8 +42,10 @@ async def waiting_in(
         yield
         return
     if handle == work.seat.handle:
-        others = (turns.desk_of(turn.turn_id) for turn in turns.all_of(handle))
-        waiting = {one for one in others if isinstance(one, NodeTurnContext) and one.own_requests}
+        seat_turns = (turns.desk_of(turn.turn_id) for turn in turns.all_of(handle))
+        waiting = {
+            one for one in seat_turns if isinstance(one, NodeTurnContext) and one.own_requests
+        }
         if task in (*(one.id for one in work.tasks), event_of(work.shown[0]).id):
             raise _refusal(handle, "that is its own task")
         if conversation == work.messages[0].conversation:
@@ -59,5 +64,5 @@ async def waiting_in(
 
 
 def _refusal(handle: str, why: str) -> NodeRefused:
-    way = "do the work in this turn, or ask another seat with `turn.consult`"
-    return NodeRefused(f"the handler of {handle} would wait for itself, because {why}: {way}")
+    remedy = "do the work in this turn, or ask another seat with `turn.consult`"
+    return NodeRefused(f"the handler of {handle} would wait for itself, because {why}: {remedy}")

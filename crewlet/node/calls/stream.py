@@ -13,10 +13,10 @@ from crewlet.errors import NodeRefused, StoreUnavailable, TaskTimeout
 from crewlet.events.ids import named_id
 from crewlet.node.parts import NodeParts
 
-LOOK_EVERY_S: Final = 10.0
+STATUS_POLL_S: Final = 10.0
 """How often a stream shows that it is alive, and reads the status in case it has missed the end."""
 
-SETTLE_S: Final = 0.2
+STATUS_LAG_S: Final = 0.2
 """How long to wait for the task's status to show an end that an event has already announced."""
 
 type OnLoop = Callable[[Coroutine[Any, Any, Piece | None]], Awaitable[Piece | None]]
@@ -31,7 +31,7 @@ async def task_stream(
 ) -> AsyncGenerator[Piece | None]:
     """Yield the task's pieces after the cursor `after`, up to and including the `end` piece.
 
-    None is yielded at the start and every LOOK_EVERY_S, so that the caller can keep its connection
+    None is yielded at the start and every STATUS_POLL_S, so that the caller can keep its connection
     alive. Raises the errors of `Tasks.status`, TooManyReaders, NodeStopped, and TaskTimeout after
     `timeout_s`.
     """
@@ -52,29 +52,29 @@ async def task_stream(
 async def _until_over(
     node: NodeParts, status: TaskStatus, timeout_s: float
 ) -> AsyncGenerator[Piece | None]:
-    """Yield None at each look at the task's status, and the `end` piece once the task is over."""
+    """Yield None at each poll of the task's status, and the `end` piece once the task is over."""
     deadline = node.clock.monotonic() + timeout_s
-    pause_s = LOOK_EVERY_S
-    is_late = False
+    pause_s = STATUS_POLL_S
+    is_timed_out = False
     while not _is_over(status):
-        if is_late:
+        if is_timed_out:
             error = TaskTimeout(stream_timeout(status.handle, status.id, timeout_s))
             error.id = status.id
             raise error
         yield None
         left_s = deadline - node.clock.monotonic()
-        is_heard = await _hears_end(node, status, min(pause_s, left_s))
+        has_final_event = await _wait_for_final_event(node, status, min(pause_s, left_s))
         # The timeout is raised in the next round, so that the status is read once more first.
-        is_late = left_s <= pause_s and not is_heard
-        pause_s = SETTLE_S if is_heard else LOOK_EVERY_S
+        is_timed_out = left_s <= pause_s and not has_final_event
+        pause_s = STATUS_LAG_S if has_final_event else STATUS_POLL_S
         try:
             status = await node.tasks.status(status.handle, status.id)
         except StoreUnavailable:
-            await asyncio.sleep(SETTLE_S)
+            await asyncio.sleep(STATUS_LAG_S)
     yield _end(status)
 
 
-async def _hears_end(node: NodeParts, task: TaskStatus, within_s: float) -> bool:
+async def _wait_for_final_event(node: NodeParts, task: TaskStatus, within_s: float) -> bool:
     """Wait up to `within_s` for the task's final event, and return whether it came."""
     with suppress(TimeoutError), node.answers.waiter(named_id(task.handle, task.id)) as waiter:
         async with asyncio.timeout(within_s):

@@ -10,7 +10,7 @@ from crewlet.errors import CrewletError
 from crewlet.node.node import Node
 
 LINK_MINUTES: Final = 15
-STORE_S: Final = 3.0
+LINK_TIMEOUT_S: Final = 3.0
 STDOUT: Final = 1
 
 
@@ -20,7 +20,7 @@ async def dashboard_lines(node: Node) -> list[str]:
         return []
     if _read_by_a_person():
         with suppress(CrewletError, TimeoutError):
-            async with asyncio.timeout(STORE_S):
+            async with asyncio.timeout(LINK_TIMEOUT_S):
                 link = await node.api.link("admin", LINK_MINUTES * 60, _user())
             return [
                 f"login        the link works once, within {LINK_MINUTES} minutes; "

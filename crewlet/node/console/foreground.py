@@ -55,13 +55,13 @@ DEMO: Final = Path(__file__).parents[2] / "demo" / "company.yaml"
 """The demo's seats without tools, with a handler that only returns a sentence."""
 
 DEMO_POLL_S: Final = 0.25
-DEMO_CALM_POLLS: Final = 6
+DEMO_IDLE_POLLS: Final = 6
 """After this many polls in a row without a turn, the demo's output counts as finished."""
 
-REFUSAL_S: Final = 10.0
+START_ERROR_WAIT_S: Final = 10.0
 """How long to wait for a start that lost its node id to raise its own error."""
 
-LEFT_OVER_S: Final = 1.0
+CANCEL_GRACE_S: Final = 1.0
 """How long tasks that outlive the node get to handle their cancellation before the process
 exits."""
 
@@ -87,11 +87,15 @@ def run_foreground(
     With `or_demo`, a data folder that holds the demo runs that instead of `company`."""
 
     def run_demo() -> int:
-        way = "delete that folder, or give another: `crewlet up --data DIR`"
+        remedy = "delete that folder, or give another: `crewlet up --data DIR`"
         if node_file is not None:
-            way += ". A fleet runs the demo if its first node had no company file: stop all nodes, "
-            way += "and give each the file and an empty folder"
-        Console(quiet).warn(f"{data} holds the demo, so the demo runs; to start {company}, {way}")
+            remedy += (
+                ". A fleet runs the demo if its first node had no company file: stop all nodes, "
+            )
+            remedy += "and give each the file and an empty folder"
+        Console(quiet).warn(
+            f"{data} holds the demo, so the demo runs; to start {company}, {remedy}"
+        )
         return run_foreground(None, node_file, data, port, quiet, apply=apply, mode=mode)
 
     if or_demo and os.path.lexists(data / relay.BOARD):  # only the demo writes that file
@@ -109,7 +113,7 @@ def run_foreground(
         loaded, secret = (file.accepted(), "") if file else _demo(data, settings, quiet)
         loop = new_event_loop()
     except CrewletError as error:
-        return _refused(error)
+        return _report_error(error)
     asyncio.set_event_loop(loop)
     try:
         folder = company.parent if company else None
@@ -126,14 +130,14 @@ def run_foreground(
             _close_loop(loop, OK)
             return run_demo()
         if company is None and isinstance(error, OtherCompany):
-            code = _refused(_needs_company_file(error.name, node_file, data))
+            code = _report_error(_needs_company_file(error.name, node_file, data))
         else:
-            code = _refused(error)
+            code = _report_error(error)
     _close_loop(loop, code)
     return code
 
 
-def _refused(error: Exception) -> int:
+def _report_error(error: Exception) -> int:
     """Print the error, and return its exit code."""
     print(f"crewlet: {error}", file=sys.stderr)
     if not isinstance(error, CrewletError):
@@ -146,10 +150,10 @@ def _refused(error: Exception) -> int:
 def _needs_company_file(name: str, node_file: Path | None, data: Path) -> NodeRefused:
     node = ["--node", str(node_file)] if node_file else []
     command = shlex.join(["crewlet", "up", "COMPANY.yaml", *node, "--data", str(data)])
-    rest = "Each node needs a copy of it" if node else "The demo needs a data folder of its own"
+    advice = "Each node needs a copy of it" if node else "The demo needs a data folder of its own"
     return NodeRefused(
         f"this store holds the company {name!r}, but no company file was given. Start the node "
-        f"with that company's file: `{command}`. {rest}"
+        f"with that company's file: `{command}`. {advice}"
     )
 
 
@@ -189,9 +193,9 @@ def _arguments(company: Path | None, node_file: Path | None, port: int | None) -
     """Return the arguments of `crewlet up` that work from any folder, or [] without a node file."""
     if node_file is None:
         return []
-    words = [str(company.absolute())] if company else []
-    words += ["--node", str(node_file.absolute())]
-    return words if port is None else [*words, "--port", str(port)]
+    arguments = [str(company.absolute())] if company else []
+    arguments += ["--node", str(node_file.absolute())]
+    return arguments if port is None else [*arguments, "--port", str(port)]
 
 
 def _arm_failpoints() -> None:
@@ -254,7 +258,7 @@ async def _serve(
     stopping = asyncio.ensure_future(node.stopping.wait())
     await asyncio.wait((starting, stopping), return_when=asyncio.FIRST_COMPLETED)
     if node.lost:  # another process has its id: the start raises that error
-        await asyncio.wait((starting,), timeout=REFUSAL_S)
+        await asyncio.wait((starting,), timeout=START_ERROR_WAIT_S)
     if not starting.done():  # stopped during the start: cancelling undoes it
         starting.cancel()
         await asyncio.gather(starting, return_exceptions=True)
@@ -267,7 +271,7 @@ async def _serve(
     console = Console(quiet)
     dashboard = [] if quiet else await dashboard_lines(node)
     plays_demo = file is None and not quiet and not await relay.ran_elsewhere(node.state_logs, data)
-    left = await left_behind(node.parts, node.parts.company)
+    missing_seat_warnings = await left_behind(node.parts, node.parts.company)
     if node.reconcile.notice:
         console.warn(node.reconcile.notice)
     progress = Progress(console, node, data)
@@ -276,7 +280,10 @@ async def _serve(
         console.line(change)
     if node.reconcile.orphans:
         console.warn(node.reconcile.orphans)
-    for warning in (*left, *(line for notice in NOTICES for line in notice(node.company))):
+    for warning in (
+        *missing_seat_warnings,
+        *(line for notice in NOTICES for line in notice(node.company)),
+    ):
         console.warn(warning)
     background = [asyncio.ensure_future(keep_awake(partial(has_work, node), inhibitors()))]
     if not quiet:
@@ -341,13 +348,13 @@ async def _point_to_demo_merge(node: Node, console: Console) -> None:
     """Say where the demo's item waits, once the other seats no longer scroll the terminal."""
     from crewlet.demo import coding, planned
 
-    calm_polls = 0
-    while calm_polls < DEMO_CALM_POLLS:
+    idle_polls = 0
+    while idle_polls < DEMO_IDLE_POLLS:
         await asyncio.sleep(DEMO_POLL_S)
         asking = (run for run in node.runs.of(coding.SEAT) if run.state is RunState.ASKING)
         items = {item.key: run for run in asking if (item := run.origin.work_item)}
         waits = coding.KEY in items
-        calm_polls = calm_polls + 1 if waits and not node.turns.all_running() else 0
+        idle_polls = idle_polls + 1 if waits and not node.turns.all_running() else 0
     plan = [planned.INVITATION] * (planned.KEY in items)
     for line in ("", *coding.INVITATION, *plan, *await dashboard_lines(node)):
         console.line(line)
@@ -411,7 +418,7 @@ def _close_loop(loop: asyncio.AbstractEventLoop, code: int) -> None:
     for task in pending:
         task.cancel()
     if pending:
-        loop.run_until_complete(asyncio.wait(pending, timeout=LEFT_OVER_S))
+        loop.run_until_complete(asyncio.wait(pending, timeout=CANCEL_GRACE_S))
         if stuck := [task.get_name() for task in pending if not task.done()]:
             log.error("tasks_left_behind", tasks=stuck)
             _exit_now(code)

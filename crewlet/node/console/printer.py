@@ -43,13 +43,13 @@ REMEMBERED_QUESTIONS: Final = 100
 TITLE_CHARS: Final = 50
 LAST_COMMENTS: Final = 5
 """How many of an item's latest comments are searched for a question to a person."""
-READ_S: Final = 1.0
+ITEM_READ_TIMEOUT_S: Final = 1.0
 """The time limit for reading an item. After it, the turn is shown with only the item's key."""
 
 LONG_ACTIVITY_S: Final = 10.0
 """How often the running turns are polled. An activity is shown once two polls have seen it."""
 
-_HOLDS: Final = ("unavailable", "misconfigured", "over_budget")
+_HOLDING_OUTCOMES: Final = ("unavailable", "misconfigured", "over_budget")
 """The outcomes after which a seat is held and tries again. Only the first in a row is shown."""
 
 
@@ -89,9 +89,9 @@ class Progress:
         self._shown: deque[tuple[str, str, datetime]] = deque(maxlen=REMEMBERED_QUESTIONS)
         """The questions that were printed, each as its seat, its run's id and its time."""
         self._outcomes: dict[str, str] = {}  # of each seat's last turn
-        self._reading = Tasks()
+        self._item_reads = Tasks()
         # How many polls in a row have seen each activity, by turn id and activity key.
-        self._looks = Counter[tuple[str, str]]()
+        self._poll_counts = Counter[tuple[str, str]]()
 
     def banner(self, secret: str) -> None:
         """Print the start-up summary. `secret` describes a generated webhook secret, if any."""
@@ -125,7 +125,7 @@ class Progress:
         with suppress(StoreUnavailable):
             asking = [run for run in await self._node.runs.all() if run.state is RunState.ASKING]
             for run in asking[:OLD_QUESTIONS]:
-                self._question(run)
+                self._print_question(run)
             if more := len(asking[OLD_QUESTIONS:]):
                 self._console.line(f"{counted(more, 'more question')}: crewlet run ls")
 
@@ -137,29 +137,29 @@ class Progress:
         await self._node.parts.chores.run(chore)
 
     async def _show_long_activities(self) -> None:
-        before, self._looks = self._looks, Counter()
+        before, self._poll_counts = self._poll_counts, Counter()
         for turn in self._node.parts.turns.all_running():
             for key, text in turn.doing.items():
                 activity = (turn.turn_id, key)
-                self._looks[activity] = before[activity] + 1
-                if self._looks[activity] == 2:
+                self._poll_counts[activity] = before[activity] + 1
+                if self._poll_counts[activity] == 2:
                     about = f"on {turn.conversation.removeprefix('tracker:')}: it {text}"
                     self._console.report(datetime.now(UTC), turn.seat, "busy", about)
 
     def event(self, topic: str, event: Event) -> None:
         """Print what the user should know of an event that the node publishes."""
         if event.type == types.AGENT_TURN_COMPLETED:
-            self._turn(event)
+            self._print_turn(event)
         elif event.type == WorkChecked.TYPE:
-            self._checked(event.timestamp, event.read(WorkChecked))
+            self._print_check(event.timestamp, event.read(WorkChecked))
         elif event.type == types.A2A_REQUEST:
             sender, to, text = (event.value(k, str, "") for k in ("sender", "recipient", "text"))
             self._console.report(event.timestamp, sender, "asks", f"{to}: {text}")
         elif event.type == types.RUN_CLARIFICATION_REQUESTED:
-            run = self._asking(event, "run_id")
+            run = self._asking_run(event, "run_id")
             # A turn's own question is shown when the turn has ended, so that it is the last line.
             if run is not None and not self._is_asked_in_turn(run):
-                self._question(run)
+                self._print_question(run)
 
     def _is_asked_in_turn(self, run: Run) -> bool:
         """Whether the run's question will be shown when the turn that asked it ends."""
@@ -172,7 +172,7 @@ class Progress:
     def _is_running(self, seat: str, turn_id: str) -> bool:
         return self._node.parts.turns.running(seat, turn_id) is not None
 
-    def _checked(self, at: datetime, checked: WorkChecked) -> None:
+    def _print_check(self, at: datetime, checked: WorkChecked) -> None:
         """Print the result of a check of a seat's work.
 
         While the turn still runs, print only that the work was sent back, if it was. The verdict is
@@ -187,25 +187,25 @@ class Progress:
             back = f"the work failed its check {times} and was sent back"
             self._console.report(at, seat, "check", f"{items} {back}")
 
-    def _turn(self, event: Event) -> None:
+    def _print_turn(self, event: Event) -> None:
         """Print a completed turn: the question on which it is suspended, or else its outcome."""
         seat = event.value("agent_role", str, "")
         outcome = event.value("outcome", str, "")
         spend = str(event.value("spend", Spend, Spend()))
-        run = self._asking(event, "suspended")
-        is_another_try = outcome in _HOLDS and self._outcomes.get(seat) == outcome
+        run = self._asking_run(event, "suspended")
+        is_another_try = outcome in _HOLDING_OUTCOMES and self._outcomes.get(seat) == outcome
         self._outcomes[seat] = outcome
         if is_another_try:
             return
         item = event.value("work_item", dict, {})
         if run is not None and run.request is not None:
-            self._question(run, spend)
+            self._print_question(run, spend)
         elif item.get("backend") == "tracker":
-            self._reading.start(self._ended_on_item(event, spend, item["id"]))
+            self._item_reads.start(self._print_outcome_on_item(event, spend, item["id"]))
         else:
-            self._ended(event, spend)
+            self._print_outcome(event, spend)
 
-    async def _ended_on_item(self, event: Event, spend: str, key: str) -> None:
+    async def _print_outcome_on_item(self, event: Event, spend: str, key: str) -> None:
         """Print the end of a turn on a tracker item, with the item's title and new questions."""
         about = key
         comments: list[dict[str, Any]] = []
@@ -213,7 +213,7 @@ class Progress:
             "work.show", {"key": key, "comments": LAST_COMMENTS, "read_level": "stale"}
         )
         with suppress(Refused, TimeoutError):
-            async with asyncio.timeout(READ_S):
+            async with asyncio.timeout(ITEM_READ_TIMEOUT_S):
                 item: Any
                 async for item in self._node.parts.features.verbs[READ].run(call, Caller(0, "")):
                     title = item["title"]
@@ -221,11 +221,11 @@ class Progress:
                         title = f"{title[:TITLE_CHARS].rstrip()}..."
                     about = f"{key} {title} [{item['state']}]"
                     comments = item["comments"]
-        self._ended(event, spend, about)
+        self._print_outcome(event, spend, about)
         for comment in comments:
-            self._question_on_item(event, key, comment)
+            self._print_question_on_item(event, key, comment)
 
-    def _question_on_item(self, ended: Event, key: str, comment: dict[str, Any]) -> None:
+    def _print_question_on_item(self, ended: Event, key: str, comment: dict[str, Any]) -> None:
         """Print the comment if it is an open question that this turn put to a person."""
         seat = ended.value("agent_role", str, "")
         is_new = (comment["by"], comment.get("turn")) == (seat, ended.value("turn_id", str, ""))
@@ -233,9 +233,9 @@ class Progress:
         if is_new and person and not person.is_agent and not comment.get("answered_in"):
             text = f"on {key} for {person.handle} to answer: {comment['text']}"
             self._console.report(ended.timestamp, seat, "waits", text)
-            self._how_to_answer(["answer", key, "TEXT"])
+            self._print_answer_command(["answer", key, "TEXT"])
 
-    def _ended(self, event: Event, spend: str, about: str = "") -> None:
+    def _print_outcome(self, event: Event, spend: str, about: str = "") -> None:
         seat = event.value("agent_role", str, "")
         outcome = word("outcome", event.value("outcome", str, ""))
         text = event.value("answer", str, "") or event.value("reason", str, "")
@@ -243,14 +243,14 @@ class Progress:
         for line in event.value("work", str, "").splitlines():
             self._console.report(event.timestamp, seat, "work", line)
 
-    def _asking(self, event: Event, field: str) -> Run | None:
+    def _asking_run(self, event: Event, field: str) -> Run | None:
         """Return the run whose id is in the event's `field`, if it waits for an answer."""
         run_id = event.value(field, str, "")
         runs = self._node.runs
         found = (r for r in runs.of(event.value("agent_role", str, "")) if r.run_id == run_id)
         return next((run for run in found if run.state is RunState.ASKING), None)
 
-    def _question(self, run: Run, spend: str = "") -> None:
+    def _print_question(self, run: Run, spend: str = "") -> None:
         """Print the run's question, and the first time also how to answer it.
 
         `spend` is set when a turn has just ended on this question.
@@ -258,7 +258,7 @@ class Progress:
         if run.question is None:
             return
         # A further message in the conversation suspends another turn on the same question.
-        is_repeat = (asked := (run.handle, run.run_id, run.question.at)) in self._shown
+        is_repeat = (question_key := (run.handle, run.run_id, run.question.at)) in self._shown
         if is_repeat and not spend:
             return
         kind = "question" if run.request is None else run.request.kind
@@ -275,19 +275,19 @@ class Progress:
             return
         for line in publication.lines() if publication else ():
             self._console.line(f"          {line}")
-        self._shown.append(asked)
+        self._shown.append(question_key)
         if kind == "question":
-            self._how_to_answer(["answer", run.run_id, "TEXT"])
+            self._print_answer_command(["answer", run.run_id, "TEXT"])
         else:
-            self._how_to_answer(["approve", run.run_id], " (or with refuse)")
+            self._print_answer_command(["approve", run.run_id], " (or with refuse)")
 
-    def _how_to_answer(self, words: list[str], other: str = "") -> None:
-        if words[0] == "answer" and self._node.company.has_merges:
-            other = f" ({KEEP_AUTOMERGE})"
+    def _print_answer_command(self, arguments: list[str], hint: str = "") -> None:
+        if arguments[0] == "answer" and self._node.company.has_merges:
+            hint = f" ({KEEP_AUTOMERGE})"
         data = [] if self._data == DEFAULT_DATA else ["--data", str(self._data.resolve())]
         program = _script_off_the_path("crewlet") or "crewlet"
-        self._console.line(f"          To answer, run this in another terminal{other}:")
-        self._console.line(f"            {shlex.join([program, *words, *data])}")
+        self._console.line(f"          To answer, run this in another terminal{hint}:")
+        self._console.line(f"            {shlex.join([program, *arguments, *data])}")
 
 
 def _script_off_the_path(name: str) -> str:

@@ -39,7 +39,7 @@ async def tool_servers(
     A second process of a server might disturb the node's own. `scopes` has the seats whose servers
     can be given a checkout.
     """
-    found = []
+    lines = []
     # Without a data folder, a server that has a folder of its own is tried in an empty one.
     toolbox = Toolbox(lambda: company, folder=folder)
     tried = []
@@ -51,10 +51,10 @@ async def tool_servers(
                 conversation = scope.conversation if wants_checkout(spec) else ""
                 if (spec.read or spec.write) and (spec, conversation) not in tried:
                     tried.append((spec, conversation))
-                    found.append(await _tool_server(toolbox, seat.handle, spec, scope, offline))
+                    lines.append(await _tool_server(toolbox, seat.handle, spec, scope, offline))
     finally:
         await toolbox.stop()
-    return found
+    return lines
 
 
 def ignored_urls(company: Company, folder: Path) -> Iterator[Line]:
@@ -106,9 +106,9 @@ async def _tool_server(
     check = f"tool server {spec.name}"
     whose = f"for {handle}, " if wants_checkout(spec) else ""
     where = f"; {whose}{toolbox.folders.describe(spec, handle)}" if spec.address.command else ""
-    has_app = any(APP_REFERENCE.search(value.reveal()) for _, value in spec.address.headers)
+    needs_app_token = any(APP_REFERENCE.search(value.reveal()) for _, value in spec.address.headers)
     # Only a running node has OAuth logins and the tokens of GitHub Apps.
-    if offline or has_app or spec.address.oauth:
+    if offline or needs_app_token or spec.address.oauth:
         return "skipped", check, f"`crewlet tools ls {handle}` tries it{where}", ""
     try:
         check_rules(spec, await toolbox.listing(handle, spec, scope, cached=False))

@@ -64,13 +64,15 @@ async def findings(
     With `offline`, no request leaves the machine. `data` is the node's folder.
     """
     folder = _folder_of(file)
-    read = read_company(file, Report(str(file)))
-    check_references(read, folder, imports=False)
-    for problem in read.report.problems:
+    parsed_file = read_company(file, Report(str(file)))
+    check_references(parsed_file, folder, imports=False)
+    for problem in parsed_file.report.problems:
         yield Finding("failed", "file", str(problem))
-    for warning in read.report.warnings:
+    for warning in parsed_file.report.warnings:
         yield Finding("warning", "file", str(warning))
-    if read.report or (company := read.company) is None:  # a report is true if it has problems
+    if (
+        parsed_file.report or (company := parsed_file.company) is None
+    ):  # a report is true if it has problems
         return
     yield Finding("ok", "file", f"{file} describes {company.name}")
     for note in (*environment_notes.of_packages(company), *tool_notes.notes(company, folder)):
@@ -191,14 +193,15 @@ def _starts_processes(handler: HandlerSpec | None, spec: WorkspaceSpec) -> bool:
 
 
 async def _model(spec: ModelSpec, offline: bool) -> Finding:
-    found = await _answer_of(spec, offline)
-    if found.state == "failed" or (doubt := await doubt_about_price(spec)) is None:
-        return found
-    fix = "; ".join(filter(None, (found.fix, doubt[1])))
-    return Finding("warning", found.check, f"{found.detail}; {doubt[0]}", fix)
+    """Test a model, and add a warning if its price is doubtful."""
+    finding = await _probe_model(spec, offline)
+    if finding.state == "failed" or (doubt := await doubt_about_price(spec)) is None:
+        return finding
+    fix = "; ".join(filter(None, (finding.fix, doubt[1])))
+    return Finding("warning", finding.check, f"{finding.detail}; {doubt[0]}", fix)
 
 
-async def _answer_of(spec: ModelSpec, offline: bool) -> Finding:
+async def _probe_model(spec: ModelSpec, offline: bool) -> Finding:
     """Send the model a short test, and check its context size."""
     check = f"model {spec.name}"
     model = Model(spec)

@@ -1,8 +1,10 @@
-"""Finds the events and rows that mention a name, without reading all others.
+"""An index from names, such as a turn's id, to the events and rows that mention them.
 
-The index follows the broker's own logs, so it misses nothing that they have, whichever node wrote
-it. Before each search it reads what they have gained. One node also does that in the background. An
-entry is only a hint: the caller reads the event or row, which may be gone or another's.
+An erasure uses it to find a conversation's data without reading everything in the broker.
+
+The index follows the broker's own logs, so it has what any node wrote. It catches up before each
+search, and one node also does that in the background. An entry is only a hint: the caller must read
+the event or row, which may have been deleted or belong to another conversation.
 """
 
 import asyncio
@@ -30,11 +32,15 @@ FILE: Final = "erasure-index.db"
 EVENTS: Final = "events"
 
 BATCH: Final = 10_000
-"""So many entries are stored at once."""
+"""How many entries are stored in one write."""
 
 ALWAYS: Final = -1
-"""The number of a row that each search must read. A row that only an event accounts for has this
-number less the event's position, so the rows whose events have expired are one range."""
+"""The number under which a row is indexed if every search must read it.
+
+Names are indexed by their `number_of`, and negative numbers are for rows that do not name their
+conversation. If an event links such a row to a conversation, the row's number is ALWAYS minus that
+event's position. So the rows whose events have expired form one range, which each search reads.
+"""
 
 type _Page = tuple[int, list[tuple[int, Ref]]]
 """The last position that was read, and the new entries."""
@@ -63,9 +69,12 @@ class Index:
         by_bucket = defaultdict(list)
         for one in self.tables:
             by_bucket[one.table.bucket].append(one)
-        # A log is named after its indexes, so a further one makes it start over.
-        self._logs = {" ".join(one.name for one in own): own for own in by_bucket.values()}
-        self._log_of = {one.name: name for name, own in self._logs.items() for one in own}
+        # A log's name is made of its indexes' names, so adding an index rebuilds that log's
+        # entries.
+        self._logs = {
+            " ".join(one.name for one in indexes): indexes for indexes in by_bucket.values()
+        }
+        self._log_of = {one.name: name for name, indexes in self._logs.items() for one in indexes}
 
     async def close(self) -> None:
         await self._file.close()
@@ -107,23 +116,23 @@ class Index:
 
     async def events(self, names: Collection[str]) -> set[int]:
         """Return the positions of the events that may mention one of the names."""
-        return await self._find(EVENTS, map(number_of, names), doubtful=False)
+        return await self._find(EVENTS, map(number_of, names), include_unknown=False)
 
     async def keys(self, index: TableIndex[Any], names: Collection[str]) -> set[str]:
-        """Return the keys of the rows that may have one of the names, or that do not say."""
+        """Return the keys of the rows that may have one of the names, or have unknown ones."""
         log = self._log_of[index.name]
         numbers = (number_of(f"{index.name} {name}") for name in names)
-        own = f"{self._logs[log].index(index)} "  # the indexes of a bucket share its log
-        refs = await self._find(log, numbers, doubtful=True)
-        return {ref.removeprefix(own) for ref in refs if ref.startswith(own)}
+        prefix = f"{self._logs[log].index(index)} "  # the indexes of a bucket share its log
+        refs = await self._find(log, numbers, include_unknown=True)
+        return {ref.removeprefix(prefix) for ref in refs if ref.startswith(prefix)}
 
-    async def _find(self, log: str, numbers: Iterable[int], *, doubtful: bool) -> set[Any]:
+    async def _find(self, log: str, numbers: Iterable[int], *, include_unknown: bool) -> set[Any]:
         async with self._lock:
             first_event, self._first_event = self._first_event, None
             if first_event is None:
                 raise StoreUnavailable("the index of erasures is not complete; try again")
             found = await self._file.find(log, numbers)
-            if doubtful:
+            if include_unknown:
                 found += await self._file.between(log, min(ALWAYS, -first_event), ALWAYS)
             self._first_event = first_event
         return {ref for _, ref in found}
@@ -136,32 +145,36 @@ class Index:
     async def _follow(
         self, name: str, bucket: Bucket | None, cursor: bytes | None, on_page: OnPage | None
     ) -> Extent:
-        known = msgspec.json.decode(cursor, type=Extent) if cursor else Extent()
-        now, is_same_log = await self._extent(bucket, known)
+        """Index what one log has gained since `cursor`. `bucket` is None for the event log."""
+        indexed = msgspec.json.decode(cursor, type=Extent) if cursor else Extent()
+        extent, is_same_log = await self._extent(bucket, indexed)
         if not is_same_log:
-            # Rows refer to the positions of events, so all start over with those.
+            # Row entries refer to positions of events, so a restored event log invalidates them
+            # too.
             for one in (name,) if bucket else (*self._logs, name):
                 await self._file.drop(one)
             raise StoreUnavailable("the broker was restored, so an index is built again")
-        if self._follows is not None and now.last == known.last:
-            return now
-        last = known.last
+        if self._follows is not None and extent.last == indexed.last:
+            return extent
+        last = indexed.last
         entries: list[tuple[int, Ref]] = []
 
         async def save(through: int) -> None:
-            cursor = msgspec.json.encode(structs.replace(now, last=through))
+            cursor = msgspec.json.encode(structs.replace(extent, last=through))
             await self._file.add(name, entries, last, cursor)
             entries.clear()
 
-        pages = self._event_pages(last) if bucket is None else self._row_pages(name, last, now.last)
+        pages = (
+            self._event_pages(last) if bucket is None else self._row_pages(name, last, extent.last)
+        )
         async for last, found in pages:
             entries += found
             if len(entries) >= BATCH:
-                await save(min(last, now.last or last))
+                await save(min(last, extent.last or last))
             if on_page is not None:
                 await on_page()
-        await save(now.last or last)
-        return now
+        await save(extent.last or last)
+        return extent
 
     async def _event_pages(self, after: int) -> AsyncIterator[_Page]:
         async for page in self._broker.events_after(after):

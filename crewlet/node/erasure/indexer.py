@@ -12,11 +12,11 @@ from crewlet.node.erasure.work import WorkRows
 from crewlet.node.tasks.host import TaskHost
 from crewlet.storage.event_store.store import EventStore
 
-LOOK_S: Final = 1.0
-LATEST_S: Final = 60.0
-"""It reads once this node's events have paused for LOOK_S, or else after this time."""
+POLL_S: Final = 1.0
+MAX_INDEX_DELAY_S: Final = 60.0
+"""The indexes are updated once this node has written no event for POLL_S, or else this often."""
 
-PRUNE_S: Final = 3600.0
+PRUNE_EVERY_S: Final = 3600.0
 
 
 class Indexer:
@@ -33,14 +33,14 @@ class Indexer:
         with_files: Callable[[], Awaitable[set[str]]],
         folder: Path | None,
     ) -> None:
-        self.chore = Chore("erasure-index", self._look, LOOK_S, first_s=2 * LOOK_S)
+        self.chore = Chore("erasure-index", self._index_if_due, POLL_S, first_s=2 * POLL_S)
         self._tasks = tasks
         self._record = record
         self._erasers = erasers
         self._with_files = with_files
         self._folder = folder
         self._index: Index | None = None
-        self._seen = self._indexed = -1  # counts of this node's events
+        self._count_at_last_poll = self._count_at_last_index = -1  # of this node's events
         self._indexed_s = self._pruned_s = tasks.clock.monotonic()
 
     def index(self) -> Index:
@@ -68,18 +68,20 @@ class Indexer:
 
     async def prune_if_due(self) -> None:
         now_s = self._tasks.clock.monotonic()
-        if self._index is not None and now_s >= self._pruned_s + PRUNE_S:
+        if self._index is not None and now_s >= self._pruned_s + PRUNE_EVERY_S:
             self._pruned_s = now_s
             await self._index.prune()
 
-    async def _look(self) -> None:
+    async def _index_if_due(self) -> None:
         tasks = self._tasks
         health, now_s = self._record.health(), tasks.clock.monotonic()
-        has_paused = self._indexed != health.written == self._seen
-        self._seen = health.written
-        if health.state == "full" or not (has_paused or now_s >= self._indexed_s + LATEST_S):
+        has_paused = self._count_at_last_index != health.written == self._count_at_last_poll
+        self._count_at_last_poll = health.written
+        if health.state == "full" or not (
+            has_paused or now_s >= self._indexed_s + MAX_INDEX_DELAY_S
+        ):
             return
-        self._indexed, self._indexed_s = health.written, now_s
+        self._count_at_last_index, self._indexed_s = health.written, now_s
         await self._record.index_mentions()
         if isinstance(tasks.broker, FollowsLogs) and await self.leader() == tasks.node_id:
             await self.index().catch_up()

@@ -1,4 +1,8 @@
-"""Deletes a conversation's logs, and takes its lessons and episodes out of other logs."""
+"""Deletes an erased conversation's logs, and removes its lessons and episodes from other logs.
+
+A turn's log has a copy of each lesson or episode that the turn was shown. A log of another
+conversation that has such a copy is a part of the kind `reader`.
+"""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
@@ -24,7 +28,7 @@ from crewlet.storage.event_store.scope import Part, Scope
 
 
 class LogEraser(Eraser):
-    """Deletes the erased logs, and writes each `reader` log again without its copies.
+    """Deletes the erased logs, and rewrites each `reader` log without the erased copies.
 
     A very long turn is stored in pieces, as values of one key that all the seat's conversations
     share. The broker can only remove the oldest values of a key. So any other log with a piece
@@ -113,12 +117,12 @@ class LogEraser(Eraser):
             async for turn in (await self._transcripts.reader(handle, name)).turns():
                 rows = (row for _, row in turn.decoded() if isinstance(row, Events))
                 parts += [Part("turn", handle, row.turn_id) for row in rows]
-        through = _last_sequence_by_seat(scope.parts)
+        last_erased = _last_sequence_by_seat(scope.parts)
         unchanged = self._with_pieces.keys_in(scope) - {key_of(*log) for log in changed}
         for key in sorted(unchanged - {key for _, key in scope.of("unreadable")}):
             handle = key.partition(".")[0]
             for one in await Segments(self._store, key).all():
-                if one.label.parts and one.label.parts[0] <= through.get(handle, 0):
+                if one.label.parts and one.label.parts[0] <= last_erased.get(handle, 0):
                     parts.append(Part("moved", handle, one.label.conversation))
         return parts
 
@@ -144,7 +148,10 @@ def origins_of(scope: Scope) -> set[str]:
 
 
 def _without_copies(ids: Collection[str], rows: Span) -> Span:
-    """The rows also stop naming an agent program's session, which has the copies too."""
+    """Return the rows without the copies that have these ids.
+
+    The reference to an agent program's session is dropped too, because that session has the copies.
+    """
     notes = (PROGRAM_SESSION, copies.PROGRAM_COPIES)
     new = (edited(bytes(one), partial(copies.without, ids), notes) for one in rows.rows)
     return replace(rows, rows=span.raw(new))

@@ -12,10 +12,11 @@ from crewlet.turns.runs.state_machine import Run
 class OpenErasure:
     """An erasure in which this node has something left to do.
 
-    - `scope` was read from `pages`. Until then it has only the conversation's name.
-    - `rewritten` are the seats and names of the other logs that are written again.
-    - `is_withheld` says that this node hands none of its lessons and episodes to a turn.
-    - `delays` are the seats with a message that has waited for it.
+    - `scope` was read from the stored pages that `pages` names. Until that read, it has only the
+      conversation's name.
+    - `rewritten` has the seat and name of each log of another conversation that must be rewritten.
+    - `is_withheld` is true once this node gives the erased lessons and episodes to no turn.
+    - `delays` has the seats of which a message has had to wait for this erasure.
     """
 
     def __init__(self, row: Progress) -> None:
@@ -27,6 +28,7 @@ class OpenErasure:
         self.delays: set[str] = set()
 
     def rewrites_log_of(self, handle: str, message: ReceivedMessage) -> bool:
+        """Whether the message's turn would write to one of the logs that this erasure rewrites."""
         if message.conversation or not self.rewritten:
             return (handle, message.conversation) in self.rewritten
         if event_of(message).type not in (types.A2A_MESSAGE, *RUN_ENDS):
@@ -39,7 +41,10 @@ class OpenErasure:
         return self._rewrites_unnamed_log(run.handle)
 
     def _rewrites_unnamed_log(self, handle: str) -> bool:
-        """For work that continues the log of an earlier message, which only the store names."""
+        """Whether any rewritten log of the seat is named after a message instead of a conversation.
+
+        A reply or a run's end may continue such a log, and only the store knows which one.
+        """
         return any(seat == handle and event_of_log(name) for seat, name in self.rewritten)
 
     def waits_for(self, work: PendingTurn) -> bool:

@@ -170,26 +170,27 @@ class ErasureStore:
             await PARTS.put(self._store, f"{id}.{name}", page, check=False)
         return tuple(pages)
 
-    async def change(self, seen: Progress, change: Callable[[Progress], Progress]) -> bool:
+    async def change(self, expected: Progress, change: Callable[[Progress], Progress]) -> bool:
         """Change the row, and return whether it was written.
 
-        Nothing is written if its leader, stage or pages have changed since it was `seen`.
+        Nothing is written if its leader, stage or pages have changed since `expected` was read.
         """
 
         def checked(row: Progress | None) -> Progress | None:
-            return change(row) if row and _version(row) == _version(seen) else None
+            return change(row) if row and _version(row) == _version(expected) else None
 
-        return (await ROWS.change(self._store, seen.key, checked, None)).written
+        return (await ROWS.change(self._store, expected.key, checked, None)).written
 
-    async def lock(self, seen: Sequence[Progress]) -> set[str]:
+    async def lock(self, own_rows: Sequence[Progress]) -> set[str]:
         """Mark one leader's erasures as `erasing`, and return the keys of those that may go ahead.
 
-        An erasure with `held` seats writes other logs again. No other leader may erase meanwhile,
-        or this one could bring back a log that was just deleted. Each marks its rows before it
-        looks for the other, so at least one sees the other. If both do, the higher id gives way.
+        An erasure with `held` seats rewrites other conversations' logs. No other leader may erase
+        meanwhile, or the rewrite could bring back a log that was just deleted. Each leader marks
+        its rows before it looks for other leaders, so at least one sees the other. If both do, the
+        leader with the higher node id removes its marks.
         """
-        leader = seen[0].leader
-        rewrites = any(one.held for one in seen)
+        leader = own_rows[0].leader
+        rewrites = any(one.held for one in own_rows)
 
         async def erasing() -> tuple[dict[str, Progress], set[str]]:
             """Return the `erasing` rows by key, and the leaders that must not overlap with us."""
@@ -198,10 +199,10 @@ class ErasureStore:
             return {one.key: one for one in rows}, rivals
 
         if not (await erasing())[1]:
-            for row in (one for one in seen if not one.erasing):
+            for row in (one for one in own_rows if not one.erasing):
                 await self.change(row, partial(structs.replace, erasing=True))
         stored, rivals = await erasing()
-        marked = [(one, stored[one.key]) for one in seen if one.key in stored]
+        marked = [(one, stored[one.key]) for one in own_rows if one.key in stored]
         if rivals:
             for row, _ in marked if min(rivals) < leader else ():
                 await self.change(row, partial(structs.replace, erasing=False))
@@ -213,14 +214,14 @@ class ErasureStore:
             if _version(now) == _version(row) and set(row.quiet) <= set(now.quiet)
         }
 
-    async def tidy(self, seen: Progress) -> None:
+    async def tidy(self, expected: Progress) -> None:
         """Delete the parts of an erasure that is done, and let its row expire."""
-        row = await ROWS.read(self._store, seen.key)
-        if row is not None and row.value == seen and seen.pages:
-            for page in await PARTS.readable(self._store, f"{seen.id}."):
+        row = await ROWS.read(self._store, expected.key)
+        if row is not None and row.value == expected and expected.pages:
+            for page in await PARTS.readable(self._store, f"{expected.id}."):
                 await PARTS.discard(self._store, page.key, page.revision)
-            ended = structs.replace(seen, pages=())
-            await _DONE.try_write(self._store, seen.key, ended, row.revision)
+            ended = structs.replace(expected, pages=())
+            await _DONE.try_write(self._store, expected.key, ended, row.revision)
 
 
 def _version(row: Progress) -> object:

@@ -46,15 +46,15 @@ from crewlet.turns.pending import PendingTurn, StopRequest
 from crewlet.turns.runs.state_machine import Run
 from crewlet.turns.runs.store import ROWS as RUNS
 
-AGAIN_S: Final = 0.25
+STEP_RETRY_S: Final = 0.25
 """How often a node tries its next step, such as to see whether a stopped turn has ended."""
 
 BEING_ERASED: Final = "it waits for an erasure"
 
 SET_ASIDE_S: Final = 1.0
-"""After how long a held message is looked at again. Each look costs a write."""
+"""The delay before a message that waits for an erasure is delivered again. Each costs a write."""
 
-REMEMBERED: Final = 100
+REMEMBERED_ERASURES: Final = 100
 """For how many finished erasures the turn ids are remembered.
 
 A message about such a turn may have been fetched before the erasure, and be handled after it.
@@ -82,22 +82,24 @@ class Erasures:
         self._leader = Leader(host)
         self._open: dict[str, OpenErasure] = {}  # by `row.key`
         self._set_aside = SetAside()
-        self._erased_turns: deque[set[str]] = deque(maxlen=REMEMBERED)
+        self._erased_turns: deque[set[str]] = deque(maxlen=REMEMBERED_ERASURES)
         self._watch: Watch | None = None
 
     async def start(self) -> None:
         """Watch the erasures. Call it before any seat runs, so that no turn reads erased text."""
-        self._watch = await self.host.tasks.store.watch(ERASURES, ROWS.stored_key(), self._hear)
+        self._watch = await self.host.tasks.store.watch(
+            ERASURES, ROWS.stored_key(), self._on_row_changed
+        )
 
     async def stop(self) -> None:
         if self._watch is not None:
             await self._watch.close()
 
-    def _hear(self, entry: Entry) -> None:
+    def _on_row_changed(self, entry: Entry) -> None:
         """Note a changed erasure, or forget it if this node has nothing left to do in it."""
-        if (heard := ROWS.if_readable(self.host.tasks.store, entry)) is None:
+        if (stored := ROWS.if_readable(self.host.tasks.store, entry)) is None:
             return
-        row = heard.value
+        row = stored.value
         has_pages_to_delete = row.stage == "done" and row.pages
         if row.stage == "running" or self._node in row.pending or has_pages_to_delete:
             if (known := self._open.get(row.key)) is None or known.row.id != row.id:
@@ -112,41 +114,44 @@ class Erasures:
             self._leader.forget(row.key)
 
     def _every_s(self) -> float | None:
-        return AGAIN_S if self._open else None
+        return STEP_RETRY_S if self._open else None
 
     # -- what waits for an erasure ------------------------------------------------------
 
     def hold(self, work: PendingTurn) -> Outcome | None:
-        """Return the outcome for messages that must wait, or None if the turn may go on.
+        """Return the outcome for messages that must wait for an erasure, or None to run the turn.
 
-        It postpones those that must follow a message which still waits.
+        If an earlier message of the conversation is still set aside, later ones are postponed, so
+        that the order is kept.
         """
         handle, messages = work.seat.handle, work.messages
-        behind = self._set_aside.take_back(handle, messages)
-        holder = self._holder(handle, messages) if self._open else None
-        if holder is None and len(behind) < len(messages):
-            if behind:
-                work.postpone([one.id for one in behind])
+        out_of_order = self._set_aside.take_back(handle, messages)
+        blocker = self._blocking_erasure(handle, messages) if self._open else None
+        if blocker is None and len(out_of_order) < len(messages):
+            if out_of_order:
+                work.postpone([one.id for one in out_of_order])
             return None
-        if holder is not None:
-            holder.delays.add(handle)
+        if blocker is not None:
+            blocker.delays.add(handle)
         if not is_leased(messages[0].delivery):
-            return Defer(BEING_ERASED, AGAIN_S)
-        if holder is not None and self._holds_seat(holder, handle):  # no other message could pass
-            return FreeDefer(BEING_ERASED, AGAIN_S)
+            return Defer(BEING_ERASED, STEP_RETRY_S)
+        if blocker is not None and self._holds_seat(blocker, handle):  # no other message could pass
+            return FreeDefer(BEING_ERASED, STEP_RETRY_S)
         self._set_aside.add(handle, messages, self.host.tasks.clock.monotonic())
         return FreeNak(BEING_ERASED, delay_s=SET_ASIDE_S)
 
     def holding(self, handle: str, messages: Sequence[ReceivedMessage]) -> Progress | None:
         """Return the erasure that these messages of one conversation wait for, if any."""
-        holder = self._holder(handle, messages)
-        return None if holder is None else holder.row
+        blocker = self._blocking_erasure(handle, messages)
+        return None if blocker is None else blocker.row
 
     def delaying(self, handle: str) -> list[Progress]:
         """Return the unfinished erasures for which a message of the seat has had to wait."""
         return [one.row for one in self._unfinished() if handle in one.delays]
 
-    def _holder(self, handle: str, messages: Sequence[ReceivedMessage]) -> OpenErasure | None:
+    def _blocking_erasure(
+        self, handle: str, messages: Sequence[ReceivedMessage]
+    ) -> OpenErasure | None:
         erasures = self._unfinished()
         mentioned = _mentions(messages) if erasures else []
         for one in erasures:
@@ -160,12 +165,15 @@ class Erasures:
         return None
 
     def _holds_seat(self, erasure: OpenErasure, handle: str) -> bool:
-        """Whether this node has yet to read which logs are written again, as after a restart."""
+        """Whether all the seat's turns must wait, because this node has not read the scope yet.
+
+        Until then, as after a restart, it does not know which of the seat's logs are rewritten.
+        """
         is_unprepared = erasure.row.stage == "running" and not erasure.is_withheld
         return handle in erasure.row.held and is_unprepared and not self._awaits_adoption(handle)
 
     def _awaits_adoption(self, handle: str) -> bool:
-        """Whether an agent program with a copy has outlasted a restart, and has no turn.
+        """Whether an agent program in a rewritten log has outlasted a restart and has no turn.
 
         A new turn takes over such a program. So even a held conversation must let that turn in, and
         the erasure must wait for its end.
@@ -177,7 +185,7 @@ class Erasures:
         )
 
     def _is_other_program(self, run: Run) -> bool:
-        """Whether this is an agent program's unfinished run, in a log that is written again."""
+        """Whether the run is an unfinished agent program in a log that is rewritten, not erased."""
         erasures = self._unfinished()
         is_erased = any(has_run(one.scope, run) for one in erasures)
         is_rewritten = any(one.rewrites_log_of_run(run) for one in erasures)
@@ -260,7 +268,7 @@ class Erasures:
         tasks = self.host.tasks
         for handle, message in scope.of("open"):
             tasks.ledger.expect(handle, [message])
-        turns = [work for work in self.turns if _is_for(scope, work)]
+        turns = [work for work in self.turns if _is_in_scope(scope, work)]
         for work in turns:
             work.stop(StopRequest(row.by or HOST, ERASED, voids_answer=True), tasks.turns)
         are_done = [eraser.stop_here(scope) for eraser in self.host.erasers()]
@@ -273,7 +281,7 @@ class Erasures:
             return False  # a reflection may still store a lesson from an erased turn
         if any(erasure.waits_for(work) for work in self.turns):
             return False
-        # What this node knows of the runs of a seat that has moved on is out of date.
+        # Only the seats that this node owns: its cached runs of other seats may be stale.
         own = (handle for handle in row.held if tasks.owner_of(handle) == self._node)
         if any(self._awaits_adoption(handle) for handle in own):
             return False
@@ -335,7 +343,7 @@ def _is_awaited(run: Run, now: datetime) -> bool:
     return until is not None and now < until
 
 
-def _is_for(scope: Scope, work: PendingTurn) -> bool:
+def _is_in_scope(scope: Scope, work: PendingTurn) -> bool:
     """Whether any of the turn's messages belongs to the erased conversation."""
     return any(serves(scope, work.seat.handle, one) for one in _mentions(work.messages))
 

@@ -14,32 +14,38 @@ FORGET_S: Final = 3600.0
 
 
 class SetAside:
-    """The messages that are set aside. Each must be given the same delay."""
+    """Remembers the messages that wait for an erasure. All must be retried with the same delay."""
 
     def __init__(self) -> None:
-        self._since: dict[tuple[str, str], dict[int, float]] = {}
+        self._set_aside_at: dict[tuple[str, str], dict[int, float]] = {}
         """For each seat and conversation, when each message was last set aside, by its position."""
 
     def add(self, handle: str, messages: Sequence[ReceivedMessage], now: float) -> None:
         if conversation := messages[0].conversation:
-            since = self._since.pop((handle, conversation), {})
-            since.update((one.delivery.position, now) for one in messages)
-            self._since[handle, conversation] = since
-            while max(self._since[oldest := next(iter(self._since))].values()) < now - FORGET_S:
-                del self._since[oldest]
+            times = self._set_aside_at.pop((handle, conversation), {})
+            times.update((one.delivery.position, now) for one in messages)
+            self._set_aside_at[handle, conversation] = times
+            while (
+                max(self._set_aside_at[oldest := next(iter(self._set_aside_at))].values())
+                < now - FORGET_S
+            ):
+                del self._set_aside_at[oldest]
 
     def take_back(self, handle: str, messages: Sequence[ReceivedMessage]) -> list[ReceivedMessage]:
-        """Note that these messages are here. Return those that must wait for an earlier one."""
+        """Note that these messages were delivered again.
+
+        Return those behind one still set aside.
+        """
         key = (handle, messages[0].conversation)
-        if (since := self._since.get(key)) is None:
+        if (times := self._set_aside_at.get(key)) is None:
             return []
         positions = [one.delivery.position for one in messages]
-        if returned := [since.pop(one) for one in positions if one in since]:
+        if returned := [times.pop(one) for one in positions if one in times]:
             # Retries return in order. So one that was set aside before these has been deleted.
-            for position in [one for one, at in since.items() if at < min(returned)]:
-                del since[position]
-        if not since:
-            del self._since[key]
+            for position in [one for one, at in times.items() if at < min(returned)]:
+                del times[position]
+        if not times:
+            del self._set_aside_at[key]
             return []
-        first = min(since)
-        return [one for one in messages if one.delivery.position > first]
+        earliest_waiting = min(times)
+        return [one for one in messages if one.delivery.position > earliest_waiting]

@@ -39,10 +39,10 @@ from crewlet.turns.runs.early import EARLY, erase_unclaimed
 from crewlet.turns.runs.store import ROWS as RUNS
 from crewlet.turns.settling import reflect_outbox
 
-RESULT: Final = Result(STOPPED, reason=ERASED)
+ERASED_RESULT: Final = Result(STOPPED, reason=ERASED)
 """The result that replaces an erased task's own."""
 
-AT_ONCE: Final = 16
+MAX_CONCURRENT_ERASES: Final = 16
 """How many messages are erased at once. More could delay the renewal of the node's lease."""
 
 
@@ -67,8 +67,8 @@ class TaskEraser(Eraser):
 
     async def find(self, scope: Scope) -> Iterable[Part]:
         """Return the tasks that wait for a colleague. They are open, although in no inbox."""
-        open_ones = (one.value for one in await self._inquiries(scope) if not one.value.result)
-        waiting = {caller for one in open_ones for caller in one.callers}
+        unanswered = (one.value for one in await self._inquiries(scope) if not one.value.result)
+        waiting = {caller for one in unanswered for caller in one.callers}
         return [Part("open", handle, id) for handle, id in scope.of("message") if id in waiting]
 
     async def _inquiries(self, scope: Scope) -> list[Row[Inquiry]]:
@@ -97,7 +97,7 @@ class TaskEraser(Eraser):
             await host.ledger.record(handle, [message], turn_id="", node=host.node_id, at=now)
             return
         row = await task_rows.ROWS.get(self._store, message)
-        await self._ender.record(handle, message, row.id if row else "", RESULT, fence=None)
+        await self._ender.record(handle, message, row.id if row else "", ERASED_RESULT, fence=None)
         if is_named(message):
             await host.timers.delete(timer_rows.key_of("due", handle, message))
             await host.timers.delete(timer_rows.key_of("expiry", handle, message))
@@ -117,7 +117,9 @@ class TaskEraser(Eraser):
         # A ledger entry without a result stays without one.
         for key in (ledger_key(handle, task), ledger_key(handle, resumed_key(task))):
             await WORKED.redact(
-                store, key, lambda one: structs.replace(one, result=one.result and RESULT, root="")
+                store,
+                key,
+                lambda one: structs.replace(one, result=one.result and ERASED_RESULT, root=""),
             )
         emptied = partial(structs.replace, dead_letter="", due_at=None, digest="", root="")
         await task_rows.ROWS.redact(store, task, emptied)
@@ -167,7 +169,8 @@ class TurnEraser(Eraser):
             for run in self._host.runs.of(handle):
                 if run.origin.turn_id in scope.turns:
                     await self._host.runs.forget(run)
-                    # Until now this node has taken signals for the run without a read.
+                    # This node accepted signals for the run from its cache until now, so delete the
+                    # steps again.
                     for task in run.origin.tasks if run.waits else ():
                         await erase_steps(self._store, handle, task.id)
         await self._outages.erase(scope.turns)
@@ -180,6 +183,6 @@ def _without_root(row: LedgerRow | None) -> LedgerRow | None:
 async def _for_each(
     erase: Callable[[str, str], Awaitable[None]], parts: Sequence[tuple[str, str]]
 ) -> None:
-    """Call `erase(handle, id)` for each pair, AT_ONCE at a time."""
-    for some in batched(parts, AT_ONCE, strict=False):
-        await asyncio.gather(*(erase(*part) for part in some))
+    """Call `erase(handle, id)` for each pair, MAX_CONCURRENT_ERASES at a time."""
+    for batch in batched(parts, MAX_CONCURRENT_ERASES, strict=False):
+        await asyncio.gather(*(erase(*part) for part in batch))

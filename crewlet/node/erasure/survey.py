@@ -130,8 +130,8 @@ class Survey:
                 scope.forget_message(work.handle, work.message)
         seats = scope.seats
         unknown = (one for one in found if one.root is None)
-        near = {one.message for one in unknown if one.is_question or one.handle in seats}
-        self.unknown = len(near - scope.messages)
+        suspects = {one.message for one in unknown if one.is_question or one.handle in seats}
+        self.unknown = len(suspects - scope.messages)
 
     def _collect(self, event: Mentions) -> bool:
         """Add to the scope what the event names, and return whether it is the conversation's."""
@@ -192,8 +192,8 @@ class Survey:
         """
         is_task = message.type in (types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION)
         is_new_work = is_task and not message.root
-        is_known = not is_new_work or message.id in self.scope.messages
-        return is_known and serves(self.scope, handle, message)
+        predates_erasure = not is_new_work or message.id in self.scope.messages
+        return predates_erasure and serves(self.scope, handle, message)
 
     async def _letters(self) -> AsyncIterator[tuple[DeadLetter, Mentions]]:
         async for letter in letters_after(self._host.tasks.broker):

@@ -1,6 +1,7 @@
-"""Reads whose work a task or a question was from its own rows: the ledger, its steps or its log.
+"""Finds the conversation of a task or question from its own rows: the ledger, its steps or its log.
 
-Events can be missing: a backup may leave them out, they expire, and a full disk delays them.
+An erasure cannot rely on events alone: a backup may leave them out, they expire, and a full disk
+delays them.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterable
@@ -24,15 +25,15 @@ from crewlet.turns.context import event_of_log
 from crewlet.turns.durable.rows import STEPS, StepRow, for_each
 from crewlet.turns.ledger.store import TAKEN, WORKED, LedgerRow, ledger_key, message_of, resumed_key
 
-NO_MESSAGE: Final = "message:"
-"""A ledger id with this start is a vendor's name for a message, and not an event's id."""
+VENDOR_ID_PREFIX: Final = "message:"
+"""The prefix of a ledger id that is a vendor's name for a message, and not an event's id."""
 
 
 class Work(Struct, frozen=True, gc=False):
     """A message that the seat `handle` has worked on, in the turn `turn_id` if that is known.
 
     `root` is its conversation as `HANDLE/CONVERSATION`, or '' if it has none. It is None if the
-    rows have a text and do not say whose, as those of earlier releases.
+    rows hold text but do not record the conversation, like those of earlier releases.
     """
 
     handle: str
@@ -54,44 +55,45 @@ class WorkRows:
         self._steps = TableIndex("work", STEPS, self._names_in_step, _conversation_of, _task_of)
         self._logs = TableIndex("work", SEGMENTS, self._names_in_segment, _conversation_of)
         self.indexes: tuple[TableIndex[Any], ...] = (self._ledger, self._steps, self._logs)
-        self._read: dict[tuple[str, str], Work | None] = {}  # by table and key
+        self._cache: dict[tuple[str, str], Work | None] = {}  # by table and key
 
     async def read(self, scope: Scope) -> list[Work]:
         """Return the work that may be the conversation's. A repeat reads only new rows.
 
-        That includes the work under each id of its tasks, which another may have used since.
+        That includes the rows under each of its task ids, because another conversation may have
+        reused an id since.
         """
         named = [(handle, id) for handle, id in scope.of("message") if is_named(id)]
         tasks = {ledger_key(*one) for one in named}
         resumed = {ledger_key(handle, resumed_key(id)) for handle, id in named}
         keys = self._ledger.keys_in(scope) | tasks | resumed
-        found = await self._each(WORKED.name, keys, self._of_ledger)
+        found = await self._read_all(WORKED.name, keys, self._work_in_ledger)
 
-        # A task's ledger row speaks for its steps, if it names the conversation.
+        # If a task's ledger row names the conversation, its steps need not be read.
         known = {ledger_key(one.handle, one.message) for one in found if one.root is not None}
         keys = (self._steps.keys_in(scope) | tasks) - known
-        found += await self._each(STEPS.name, keys, self._of_steps)
+        found += await self._read_all(STEPS.name, keys, self._work_in_steps)
 
-        found += await self._each(SEGMENTS.name, self._logs.keys_in(scope), self._of_log)
+        found += await self._read_all(SEGMENTS.name, self._logs.keys_in(scope), self._work_in_log)
         known_ids = {one.message for one in found if one.root is not None}
         return [one for one in found if one.root is not None or one.message not in known_ids]
 
-    async def _each(
+    async def _read_all(
         self, table: str, keys: Collection[str], read: Callable[[str], Awaitable[Work | None]]
     ) -> list[Work]:
         await for_each(
-            partial(self._remember, table, read),
-            [key for key in sorted(keys) if self._read.get((table, key)) is None],
+            partial(self._read_into_cache, table, read),
+            [key for key in sorted(keys) if self._cache.get((table, key)) is None],
         )
-        return [work for key in sorted(keys) if (work := self._read[table, key]) is not None]
+        return [work for key in sorted(keys) if (work := self._cache[table, key]) is not None]
 
-    async def _remember(
+    async def _read_into_cache(
         self, table: str, read: Callable[[str], Awaitable[Work | None]], key: str
     ) -> None:
         try:
-            self._read[table, key] = await read(key)
+            self._cache[table, key] = await read(key)
         except UnreadableRow:
-            self._read[table, key] = Work(_handle_in(key))
+            self._cache[table, key] = Work(_handle_in(key))
 
     # -- the ledger ---------------------------------------------------------------------
 
@@ -101,14 +103,14 @@ class WorkRows:
             return [worked.root.partition("/")[2]]
         if worked.turn_id and _has_text(worked):
             return [ByEvents(worked.turn_id)]
-        return _names_of(await self._of_worked(row.key, worked))
+        return _names_of(await self._work_of_row(row.key, worked))
 
-    async def _of_ledger(self, key: str) -> Work | None:
+    async def _work_in_ledger(self, key: str) -> Work | None:
         row = await WORKED.get(self._store, key)
-        return None if row is None else await self._of_worked(key, row)
+        return None if row is None else await self._work_of_row(key, row)
 
-    async def _of_worked(self, key: str, row: LedgerRow) -> Work | None:
-        if row.event_id.startswith(NO_MESSAGE):
+    async def _work_of_row(self, key: str, row: LedgerRow) -> Work | None:
+        if row.event_id.startswith(VENDOR_ID_PREFIX):
             return None
         work = Work(_handle_in(key), message_of(row.event_id), row.turn_id, row.root)
         if work.root is None:  # it was written outside a turn, as by a cancel
@@ -127,7 +129,7 @@ class WorkRows:
             return ()
         return [ByEvents(step.turn_id) if step.root is None else step.root.partition("/")[2]]
 
-    async def _of_steps(self, task: str) -> Work | None:
+    async def _work_in_steps(self, task: str) -> Work | None:
         """Return the work of the task whose steps' keys begin with `task`, if it has had a turn."""
         handle = _handle_in(task)
         unknown = None
@@ -148,20 +150,20 @@ class WorkRows:
         if not (message := _question_of(label)):
             return ()
         segment = Segment(label, row.revision, data)
-        work = await self._of_segment(row.key, segment, message)
+        work = await self._work_in_segment(row.key, segment, message)
         return _names_of(work or _unknown_question(row.key, message))
 
-    async def _of_log(self, key: str) -> Work | None:
+    async def _work_in_log(self, key: str) -> Work | None:
         segments = Segments(self._store, key)
         last = await segments.last()
         if not (message := last and _question_of(last.label)):
             return None
         async for segment in segments.back_from(last):
-            if work := await self._of_segment(key, segment, message):
+            if work := await self._work_in_segment(key, segment, message):
                 return work
         return _unknown_question(key, message)
 
-    async def _of_segment(self, key: str, segment: Segment, message: str) -> Work | None:
+    async def _work_in_segment(self, key: str, segment: Segment, message: str) -> Work | None:
         turn = await Segments(self._store, key).rows_of(segment)
         for _, row in turn.decoded() if turn else ():
             if isinstance(row, Events) and row.root is not None:

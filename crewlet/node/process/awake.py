@@ -20,7 +20,7 @@ from crewlet.turns.running import SeatTally
 LOOK_S: Final = 5.0
 """How often the node is polled for work. Polling adds no cost to a turn."""
 
-IDLE_LOOKS: Final = 6
+IDLE_POLLS: Final = 6
 """The idle polls in a row after which the machine may sleep again.
 
 Without this delay, a machine that is overdue for sleep would sleep between two turns.
@@ -79,7 +79,7 @@ async def keep_awake(is_busy: Callable[[], object], commands: Sequence[Sequence[
 
 
 async def _inhibit(is_busy: Callable[[], object], command: Sequence[str]) -> None:
-    """Run `command` until the node has been idle for IDLE_LOOKS. Raises OSError if it fails."""
+    """Run `command` until the node has been idle for IDLE_POLLS. Raises OSError if it fails."""
     child = await asyncio.create_subprocess_exec(
         *command,
         stdin=subprocess.PIPE,
@@ -91,7 +91,7 @@ async def _inhibit(is_busy: Callable[[], object], command: Sequence[str]) -> Non
     assert child.stdin is not None
     try:
         idle = 0
-        while idle < IDLE_LOOKS:
+        while idle < IDLE_POLLS:
             await asyncio.sleep(LOOK_S)
             if child.returncode is not None:
                 raise ChildProcessError(f"exit code {child.returncode}")

@@ -12,7 +12,7 @@ from typing import Final
 import psutil
 import structlog
 
-PERIOD_S: Final = 1.0
+REAP_EVERY_S: Final = 1.0
 
 log = structlog.get_logger(__name__)
 
@@ -50,7 +50,7 @@ class _Reaper:
             except ChildProcessError:
                 continue
         self._seen = zombies
-        self._loop.call_later(PERIOD_S, self.sweep)
+        self._loop.call_later(REAP_EVERY_S, self.sweep)
 
 
 def _is_zombie(child: psutil.Process) -> bool:

@@ -8,7 +8,7 @@ from msgspec import Struct, structs
 from crewlet.company import Company, Route, Seat
 from crewlet.company.model import FIELDS
 
-_OF_A_SEAT: Final = tuple(
+_SEAT_FIELDS: Final = tuple(
     name for name in Seat.__struct_fields__ if name not in ("handle", "line", "agent_id")
 )
 """The fields of a seat that are compared."""
@@ -63,36 +63,40 @@ def difference(old: Company, new: Company) -> Difference:
         changed=tuple(
             SeatChange(handle, fields)
             for handle, seat in after.items()
-            if handle in before and (fields := _fields(before[handle], seat))
+            if handle in before and (fields := _changed_fields(before[handle], seat))
         ),
-        routes=_lines(_routes(old), _routes(new)),
-        integrations=_lines(_integrations(old), _integrations(new)),
-        settings=tuple(_settings(old, new)),
+        routes=_diff_lines(_routes(old), _routes(new)),
+        integrations=_diff_lines(_integrations(old), _integrations(new)),
+        settings=tuple(_changed_settings(old, new)),
     )
 
 
-def _fields(old: Seat, new: Seat) -> tuple[str, ...]:
-    return tuple(name for name in _OF_A_SEAT if getattr(old, name) != getattr(new, name))
+def _changed_fields(old: Seat, new: Seat) -> tuple[str, ...]:
+    return tuple(name for name in _SEAT_FIELDS if getattr(old, name) != getattr(new, name))
 
 
 def _routes(company: Company) -> Mapping[str, object]:
-    return dict.fromkeys(map(_route, company.routes))
+    return dict.fromkeys(map(_route_text, company.routes))
 
 
-def _route(route: Route) -> str:
+def _route_text(route: Route) -> str:
     where = ", ".join(f"{name}={value}" for name, value in sorted(route.where.items()))
     return f"{route.event} -> {route.to}" + (f" where {where}" if where else "")
 
 
 def _integrations(company: Company) -> Mapping[str, object]:
     """The integrations by name. Their secrets are compared but never shown."""
-    known = company.integrations
-    named = {vendor: known.of(vendor) for vendor in known.__struct_fields__ if vendor != "generic"}
-    generic = {f"generic/{name}": each for name, each in known.generic.items()}
+    integrations = company.integrations
+    named = {
+        vendor: integrations.of(vendor)
+        for vendor in integrations.__struct_fields__
+        if vendor != "generic"
+    }
+    generic = {f"generic/{name}": each for name, each in integrations.generic.items()}
     return {name: each for name, each in {**named, **generic}.items() if each is not None}
 
 
-def _lines(old: Mapping[str, object], new: Mapping[str, object]) -> tuple[str, ...]:
+def _diff_lines(old: Mapping[str, object], new: Mapping[str, object]) -> tuple[str, ...]:
     """One line for each name: `-` removed, `+` added, `~` changed."""
     removed = [f"- {name}" for name in old if name not in new]
     added = [f"+ {name}" for name in new if name not in old]
@@ -100,7 +104,7 @@ def _lines(old: Mapping[str, object], new: Mapping[str, object]) -> tuple[str, .
     return (*removed, *added, *changed)
 
 
-def _settings(old: Company, new: Company) -> Iterator[str]:
+def _changed_settings(old: Company, new: Company) -> Iterator[str]:
     """Yield a line for each changed setting.
 
     Only numbers are shown with their values, because a text may contain a variable's value.
@@ -111,7 +115,7 @@ def _settings(old: Company, new: Company) -> Iterator[str]:
         if name in _NOT_SETTINGS or not _differ(before, after):
             continue
         entries = FIELDS[name].entries if name in FIELDS else None
-        if entries and (lines := _lines(entries(before), entries(after))):
+        if entries and (lines := _diff_lines(entries(before), entries(after))):
             yield from lines
         elif type(before) in (int, float) and type(after) in (int, float):
             yield f"{name}: {before:g} -> {after:g}"

@@ -1,6 +1,7 @@
-"""Publishes revision events to the event log, and as nudges to other nodes.
+"""Publishes the events about revisions: to the event log, and as a broadcast to the other nodes.
 
-A nudge only makes a node read the store. If one is lost, the node's next poll finds the change.
+The broadcast (a nudge) only makes a node read the store. If it is lost, the node's next poll finds
+the change.
 """
 
 from typing import Final
@@ -22,7 +23,7 @@ from crewlet.node.revisions.revision import Revision
 ACTIVATED: Final = "revision_activated"
 APPLIED: Final = "revision_applied"
 
-NUDGE_S: Final = 2.0
+NUDGE_TIMEOUT_S: Final = 2.0
 
 log = structlog.get_logger(__name__)
 
@@ -51,42 +52,42 @@ class RevisionEvents:
         """Ask nodes that could not apply the active revision to try again."""
         await self._nudge(ACTIVATED, self._event(types.CONFIG_REVISION_ACTIVATED, None))
 
-    async def taken(self, standing: RevisionStatus, node: str) -> None:
+    async def taken(self, status: RevisionStatus, node: str) -> None:
         """Announce that this node has applied the revision."""
         body = ConfigRevisionApplied(
-            revision=standing.number,
-            digest=standing.digest,
+            revision=status.number,
+            digest=status.digest,
             applied=True,
-            summary=f"{node} applied revision {standing.number}",
+            summary=f"{node} applied revision {status.number}",
         )
         await self._publish(types.CONFIG_REVISION_APPLIED, APPLIED, body)
 
-    async def refused(self, active: Revision, standing: RevisionStatus, node: str) -> None:
+    async def refused(self, active: Revision, status: RevisionStatus, node: str) -> None:
         """Announce that this node cannot apply the revision and keeps its current one."""
         body = ConfigRevisionApplied(
             revision=active.number,
             digest=active.digest,
             applied=False,
-            summary=f"{node} cannot apply revision {active.number}: {standing.reason}",
-            reason=standing.reason,
-            tries=standing.tries,
+            summary=f"{node} cannot apply revision {active.number}: {status.reason}",
+            reason=status.reason,
+            tries=status.tries,
         )
         await self._publish(types.CONFIG_REVISION_APPLIED, APPLIED, body)
 
-    async def _publish(self, kind: str, what: str, body: Struct) -> None:
+    async def _publish(self, kind: str, topic_name: str, body: Struct) -> None:
         event = self._event(kind, body)
-        await self._nudge(what, event)
+        await self._nudge(topic_name, event)
         await self._queue.record(event)
 
-    async def _nudge(self, what: str, event: Event) -> None:
+    async def _nudge(self, topic_name: str, event: Event) -> None:
         # A separate message id, because the event log uses the event's own.
-        message_id = f"{event.id}:{what}"
+        message_id = f"{event.id}:{topic_name}"
         try:
             await self._queue.publish(
-                topics.config(what), event, message_id=message_id, within_s=NUDGE_S
+                topics.config(topic_name), event, message_id=message_id, within_s=NUDGE_TIMEOUT_S
             )
         except (BrokerError, CrewletError) as error:
-            log.log(level_of(error), "nudge_not_sent", what=what, error=str(error))
+            log.log(level_of(error), "nudge_not_sent", what=topic_name, error=str(error))
 
     def _event(self, kind: str, body: Struct | None) -> Event:
         return Event.new(kind, at=self._clock.now(), trace=Trace.current(), body=body)

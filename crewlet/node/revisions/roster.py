@@ -28,9 +28,9 @@ WAIT_S: Final = 2 * WORK_S
 A `retiring` record that is unchanged for this long was left by a node that died.
 """
 
-LOOK_S: Final = 0.25
+RETIREMENT_POLL_S: Final = 0.25
 
-AT_A_TIME: Final = 64
+MAX_CONCURRENT_WRITES: Final = 64
 
 RECORDS: Final = StoreTable(SEATS, "{handle}", SeatRecord, until="for good", erasure="no_text")
 """The roster's rows. A seat whose row is unreadable still runs, and is never retired."""
@@ -52,7 +52,7 @@ class Roster:
 
     async def all(self) -> Mapping[str, RosterEntry | None]:
         """All records by handle; None for one that this version cannot read."""
-        return {key: _known(row) for key, row in (await RECORDS.by_key(self._store)).items()}
+        return {key: _entry_of(row) for key, row in (await RECORDS.by_key(self._store)).items()}
 
     async def others(self, handles: Collection[str]) -> dict[str, SeatRecord]:
         """Return the readable records of the seats that are neither in `handles` nor retired."""
@@ -68,7 +68,7 @@ class Roster:
     async def of(self, handle: str) -> RosterEntry | None:
         """The seat's record, or None if it is absent or unreadable."""
         with suppress(UnreadableRow):
-            return _known(await RECORDS.read(self._store, handle))
+            return _entry_of(await RECORDS.read(self._store, handle))
         return None
 
     async def write(
@@ -86,19 +86,19 @@ class Roster:
         """
         handles = dict.fromkeys(handles)
         rows = await RECORDS.by_key(self._store)
-        limit = asyncio.Semaphore(AT_A_TIME)
+        limit = asyncio.Semaphore(MAX_CONCURRENT_WRITES)
 
-        async def one(handle: str) -> None:
+        async def mark_present(handle: str) -> None:
             async with limit:
-                await self._present(handle, rows.get(handle))
+                await self._mark_present(handle, rows.get(handle))
 
         # These need no write: they are present already, or unreadable and must not be replaced.
         settled = {key for key, row in rows.items() if not row or row.value.state == "present"}
-        await asyncio.gather(*(one(handle) for handle in handles if handle not in settled))
+        await asyncio.gather(*(mark_present(handle) for handle in handles if handle not in settled))
         others = (row for handle, row in rows.items() if row and handle not in handles)
         return any(row.value.state != "retired" for row in others)
 
-    async def _present(self, handle: str, row: Row[SeatRecord] | None) -> None:
+    async def _mark_present(self, handle: str, row: Row[SeatRecord] | None) -> None:
         """Write the seat's record as present. `row` is the record as last read.
 
         If the seat is being retired, first wait for that to finish. Stop waiting if its record has
@@ -112,11 +112,11 @@ class Roster:
                 until = self._clock.monotonic() + WAIT_S
             record = present(self._clock.now())
             if row and row.value.state == "retiring" and self._clock.monotonic() < until:
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(RETIREMENT_POLL_S)
             elif await RECORDS.try_write(self._store, handle, record, row.revision if row else 0):
                 return
             row = await RECORDS.read(self._store, handle)
 
 
-def _known(row: Row[SeatRecord] | None) -> RosterEntry | None:
+def _entry_of(row: Row[SeatRecord] | None) -> RosterEntry | None:
     return None if row is None else RosterEntry(row.value, row.revision)

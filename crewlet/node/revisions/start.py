@@ -20,12 +20,17 @@ class OtherCompany(NodeRefused):
 
 
 def at_start(
-    own: Company, active: Revision | None, past: Collection[str], *, alone: bool, forced: bool
+    file_company: Company,
+    active: Revision | None,
+    earlier_digests: Collection[str],
+    *,
+    alone: bool,
+    forced: bool,
 ) -> Start:
     """Choose the company to start with. Raises NodeRefused if the store is another company's.
 
     `alone`: no other node can reach the store. `forced`: the operator asked to apply the file.
-    `past` holds the digests of earlier revisions.
+    `earlier_digests` holds the digests of earlier revisions.
 
     A single node runs the file that it is given. In a fleet the file may come from a forgotten
     host, so it must not replace the active revision.
@@ -35,8 +40,8 @@ def at_start(
     revision then, and an upgrade must not change the company.
     """
     if active is None:
-        return "apply" if own.source_text else "file"
-    if own.name != active.company:
+        return "apply" if file_company.source_text else "file"
+    if file_company.name != active.company:
         advice = "give it a data folder (`--data DIR`) or a broker of its own"
         if not alone:
             advice = (
@@ -44,13 +49,13 @@ def at_start(
             )
         raise OtherCompany(
             active.company,
-            f"this store holds the company {active.company!r} and its messages; {own.name!r} "
-            f"would mix with it: {advice}",
+            f"this store holds the company {active.company!r} and its messages; "
+            f"{file_company.name!r} would mix with it: {advice}",
         )
-    if not own.source_text:
+    if not file_company.source_text:
         return "active"
-    digest = digest_of(own.source_text)
+    digest = digest_of(file_company.source_text)
     if digest == active.digest:
         return "file"
-    outdated = not active.yields_to_file and digest in past
+    outdated = not active.yields_to_file and digest in earlier_digests
     return "apply" if forced or (alone and not outdated) else "active"

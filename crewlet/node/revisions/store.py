@@ -16,12 +16,12 @@ from crewlet.broker.coordination.table import Codec, StoreTable
 from crewlet.errors import StoreUnavailable
 from crewlet.node.revisions.revision import Revision, decoded, encoded
 
-_FORM: Final = Codec(encoded, decoded)
+_CODEC: Final = Codec(encoded, decoded)
 
 ACTIVE: Final = StoreTable(
-    CONFIG, "active", _FORM, until="for good", erasure="no_text", backup="first"
+    CONFIG, "active", _CODEC, until="for good", erasure="no_text", backup="first"
 )
-PAST: Final = StoreTable(CONFIG, "past.{number}", _FORM, until="100 later ones", erasure="no_text")
+PAST: Final = StoreTable(CONFIG, "past.{number}", _CODEC, until="100 later ones", erasure="no_text")
 
 KEPT: Final = 100
 """The number of revisions that are kept."""
@@ -62,7 +62,7 @@ class Revisions:
         await PAST.try_write(self._store, _key(after.revision.number), after.revision)
         reached("mid_config_apply")
         await ACTIVE.write(self._store, "", revision, after.stored)
-        await self._forget(revision.number - KEPT)
+        await self._delete_past(revision.number - KEPT)
 
     async def get(self, number: int | None) -> Revision | None:
         """One revision, by default the active one; None if it is not kept."""
@@ -82,7 +82,7 @@ class Revisions:
         past = [await PAST.get(self._store, _key(number)) for number in numbers]
         return [*filter(None, past), active.revision]
 
-    async def _forget(self, number: int) -> None:
+    async def _delete_past(self, number: int) -> None:
         """Delete an old revision. Best effort: a leftover row is small and harmless."""
         if number > 0:
             with suppress(StoreUnavailable):

@@ -22,8 +22,8 @@ def undoes(text: str, kept: Sequence[Revision], node_id: str, *, is_read_only: b
     taken for an edit of the active revision, because applied changes are written back to that file.
     A read-only file may never have received them, so its lines are compared with each change.
     """
-    own_last = max((at for at, one in enumerate(kept) if one.by == node_id), default=0)
-    texts = [one.source_text for one in kept[own_last:]]
+    last_own_index = max((at for at, one in enumerate(kept) if one.by == node_id), default=0)
+    texts = [one.source_text for one in kept[last_own_index:]]
     if len(texts) == 1 or texts[-1].splitlines() == text.splitlines():
         return False
     if any(one.source_text == text for one in kept):

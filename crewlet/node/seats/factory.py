@@ -43,7 +43,7 @@ from crewlet.turns.services import Services
 from crewlet.turns.stages import NO_HANDLER
 
 STORE_TRIES: Final = 20
-STORE_AGAIN_S: Final = 0.5
+STORE_RETRY_S: Final = 0.5
 """Retries of a store read. A seat is not attached while its pause or its runs are unreadable,
 because they may hold it."""
 
@@ -79,30 +79,34 @@ class SeatFactory:
         stay on this node is forgotten: the first turn probes the provider."""
         self._services.outages.forget(handle)
         self._handler_of(handle)  # raises for a removed seat, before any mailbox is created
-        paused = await self._load_and_ensure(handle)
+        pause_holds = await self._load_and_ensure(handle)
         await _with_retries(lambda: self.pace.seat_arrived(handle))
         return SeatSpec(
             handle=handle,
             inbox=self.inbox(handle),
             control=self.control(handle),
             reflect=self.reflect(handle),
-            holds=tuple(self._holds(handle, paused)),
+            holds=tuple(self._holds(handle, pause_holds)),
         )
 
     async def _load_and_ensure(self, handle: str) -> Sequence[str]:
-        """Recover runs, read the pause and create the mailboxes. Return the pause as holds.
+        """Recover the seat's runs, read its pause and create its mailboxes.
 
-        The requests run concurrently, because the seat's messages wait for them."""
-        boxes = (topics.inbox_of(handle), topics.control_of(handle), topics.reflect_of(handle))
+        Return the hold of the pause, or nothing if the seat is not paused. The requests run
+        concurrently, because the seat's messages wait for them.
+        """
+        mailboxes = (topics.inbox_of(handle), topics.control_of(handle), topics.reflect_of(handle))
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(_with_retries(lambda: self._services.runs.recover(handle)))
-                paused = group.create_task(_with_retries(lambda: self._pauses.holds_of(handle)))
-                for box in boxes:
-                    group.create_task(self._ensure(box))
+                pause_holds = group.create_task(
+                    _with_retries(lambda: self._pauses.holds_of(handle))
+                )
+                for mailbox in mailboxes:
+                    group.create_task(self._ensure(mailbox))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
-        return paused.result()
+        return pause_holds.result()
 
     async def _ensure(self, mailbox: Mailbox) -> None:
         # A mailbox that this node already knows of needs no request to the broker.
@@ -113,14 +117,14 @@ class SeatFactory:
         """Return the holds to set before the seat's inbox is attached. A pause may follow later."""
         return self._holds(handle, await _with_retries(lambda: self._pauses.holds_of(handle)))
 
-    def _holds(self, handle: str, paused: Sequence[str]) -> list[str]:
+    def _holds(self, handle: str, pause_holds: Sequence[str]) -> list[str]:
         """Return the seat's holds: for no handler, an outage, a pause, and its runs."""
-        own = [NO_HANDLER] if self._handler_of(handle).handler is None else []
+        holds = [NO_HANDLER] if self._handler_of(handle).handler is None else []
         if (outage := self._services.outages.holding(handle)) is not None:
-            own.append(outage.hold)
-        if not paused:  # the seat may have been resumed while it was on another node
+            holds.append(outage.hold)
+        if not pause_holds:  # the seat may have been resumed while it was on another node
             self._services.turns.allow_seat(handle)
-        return [*own, *paused, *self._services.runs.holds_of(handle)]
+        return [*holds, *pause_holds, *self._services.runs.holds_of(handle)]
 
     def consumer(self, handle: str, box: str) -> ConsumerSpec:
         """Return the consumer spec of one of a seat's mailboxes."""
@@ -162,7 +166,7 @@ class SeatFactory:
         )
 
     def _admit(self, handle: str, partition: Partition) -> AbstractAsyncContextManager[object]:
-        """Wait until the seat's pace allows the turn.
+        """Wait until the seat's `rate` and `background` settings let the turn start.
 
         A turn that adopts a program's run passes at once: it starts no work, and the seat's other
         turns wait for it.
@@ -197,12 +201,12 @@ class SeatFactory:
         awaited = self._services.runs.programs.triggers(handle)
         # A program that outlived its turn waits for a new turn to adopt it, and no other turn
         # starts until then. So the messages that start that turn must go first.
-        if first := {one.conversation: math.inf for one in waiting if one.id in awaited}:
-            return first
-        found: dict[str, float] = {}
+        if adoption_first := {one.conversation: math.inf for one in waiting if one.id in awaited}:
+            return adoption_first
+        seconds_ahead: dict[str, float] = {}
         for head_starts in self._services.hooks.head_starts:
-            found.update(await head_starts(waiting))
-        return found
+            seconds_ahead.update(await head_starts(waiting))
+        return seconds_ahead
 
     def control(self, handle: str) -> ConsumerSpec:
         return ConsumerSpec(topics.control_of(handle), read_alone, self._services.runs.control)
@@ -217,8 +221,8 @@ class SeatFactory:
         return handler
 
 
-async def _with_retries[T](ask: Callable[[], Awaitable[T]]) -> T:
-    """Call `ask` up to STORE_TRIES times while it raises StoreUnavailable."""
+async def _with_retries[T](read: Callable[[], Awaitable[T]]) -> T:
+    """Call `read` up to STORE_TRIES times while it raises StoreUnavailable."""
     return await retry_until_answered(
-        ask, StoreUnavailable, tries=STORE_TRIES, pause_s=STORE_AGAIN_S
+        read, StoreUnavailable, tries=STORE_TRIES, pause_s=STORE_RETRY_S
     )

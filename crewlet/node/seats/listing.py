@@ -31,13 +31,13 @@ from crewlet.turns.outages.provider_health import ProviderHealth
 from crewlet.turns.outages.rules import BUDGET, SETUP, Outage
 from crewlet.turns.running import TurnRegistry
 
-AT_A_TIME: Final = 64
+SEATS_PER_BATCH: Final = 64
 """How many seats are queried at a time. Thousands at once would delay each other and the node."""
 
-REFLECTS: Final = topics.INBOXES.removesuffix(INBOX) + REFLECT
+REFLECT_TOPICS: Final = topics.INBOXES.removesuffix(INBOX) + REFLECT
 """The pattern of the topics of all reflect mailboxes."""
 
-TURNS_READ: Final = 1_000
+MAX_TURNS_SEARCHED: Final = 1_000
 """How many of the newest recorded turns are searched for the last turn of a seat."""
 
 
@@ -81,21 +81,24 @@ class SeatSources:
 
 
 async def with_history(
-    core: NodeCore, gone: RemovedSeats, rows: Sequence[SeatRow]
+    core: NodeCore, removed_seats: RemovedSeats, rows: Sequence[SeatRow]
 ) -> list[SeatRow]:
     """Add what the broker stores: removed seats, dead letters, and past turns.
 
     If the broker does not answer, the rows stay as they are.
     """
     try:
-        removed = await gone.all(core.company)
+        removed = await removed_seats.all(core.company)
         dead = (await count_letters(core.broker)).by_seat
-        boxes = await core.broker.list(REFLECTS)
+        reflect_mailboxes = await core.broker.list(REFLECT_TOPICS)
         lacks_last_turn = any(row.kind == "agent" and row.last_turn is None for row in rows)
-        last = await _last_turns(core.broker) if lacks_last_turn else {}
+        last_turns = await _last_turns(core.broker) if lacks_last_turn else {}
     except BrokerError, StoreUnavailable:
         return list(rows)
-    to_reflect = {box.mailbox: box.waiting + box.in_flight for box in boxes}
+    to_reflect = {
+        mailbox_state.mailbox: mailbox_state.waiting + mailbox_state.in_flight
+        for mailbox_state in reflect_mailboxes
+    }
     found = [
         row
         if row.kind == "human"
@@ -103,7 +106,7 @@ async def with_history(
             row,
             dead=dead.get(row.handle, 0),
             to_reflect=to_reflect.get(topics.reflect_of(row.handle)),
-            last_turn=row.last_turn or last.get(row.handle),
+            last_turn=row.last_turn or last_turns.get(row.handle),
         )
         for row in (*rows, *map(_removed_row, removed))
     ]
@@ -130,7 +133,9 @@ def _removed_row(seat: RemovedSeat) -> SeatRow:
 async def _last_turns(broker: CompanyBroker) -> dict[str, datetime]:
     """Return each seat's last turn among the recorded ones, which outlast a restart."""
     found = {}
-    for _, body in await broker.recent(topics.event(types.AGENT_TURN_COMPLETED), TURNS_READ):
+    for _, body in await broker.recent(
+        topics.event(types.AGENT_TURN_COMPLETED), MAX_TURNS_SEARCHED
+    ):
         with contextlib.suppress(CorruptEvent):
             event = decode(body)
             found[event.value("agent_role", str, "")] = event.timestamp
@@ -149,8 +154,8 @@ async def rows_of(
 ) -> list[SeatRow]:
     """Return the rows of `seats`, with the counts in `states`."""
     rows: list[SeatRow] = []
-    for start in range(0, len(seats), AT_A_TIME):
-        chunk = seats[start : start + AT_A_TIME]
+    for start in range(0, len(seats), SEATS_PER_BATCH):
+        chunk = seats[start : start + SEATS_PER_BATCH]
         rows += await asyncio.gather(*(_row(sources, seat, states) for seat in chunk))
     return rows
 
@@ -177,7 +182,7 @@ async def _row(sources: SeatSources, seat: Seat, states: Mapping[Mailbox, Mailbo
     contact = {
         kind: name for kind in Contact.__struct_fields__ if (name := getattr(seat.contact, kind))
     }
-    known = SeatRow(
+    row = SeatRow(
         handle=seat.handle,
         name=seat.name,
         kind=seat.kind,
@@ -186,18 +191,18 @@ async def _row(sources: SeatSources, seat: Seat, states: Mapping[Mailbox, Mailbo
         state="human",
     )
     if not seat.is_agent:
-        return known
-    mail = states.get(topics.inbox_of(seat.handle))
+        return row
+    inbox = states.get(topics.inbox_of(seat.handle))
     owner = sources.fleet.owner_of(seat.handle) or ""
     tally = sources.turns.tally(seat.handle) if owner in ("", sources.node_id) else None
     state, condition = await _state(sources, seat)
     return msgspec.structs.replace(
-        known,
+        row,
         state=state,
         condition=condition,
         owner=owner,
-        waiting=mail.waiting if mail else None,
-        in_flight=mail.in_flight if mail else None,
+        waiting=inbox.waiting if inbox else None,
+        in_flight=inbox.in_flight if inbox else None,
         turns=tally.turns if tally else None,
         last_turn=tally.last_turn if tally else None,
         reflecting_s=sources.reflecting_s(seat.handle),
@@ -215,7 +220,7 @@ async def _state(sources: SeatSources, seat: Seat) -> tuple[str, Condition]:
         return "silent", Condition("silent")
     if described is None:
         return "absent", Condition("absent")
-    box = next(box for box in described.boxes if box.box == INBOX)
+    inbox = next(inbox for inbox in described.boxes if inbox.box == INBOX)
     if turns := sources.turns.all_of(seat.handle):
         if stuck := next((turn for turn in turns if turn.overdue), None):
             detail = f"{stuck.turn_id}: {stuck.overdue}"
@@ -223,26 +228,26 @@ async def _state(sources: SeatSources, seat: Seat) -> tuple[str, Condition]:
         detail = ", ".join(turn.conversation for turn in turns)
         return f"working ({detail})", Condition("working", detail)
     # The node is releasing the seat. Its inbox is done, but another of its mailboxes is not.
-    if box.paused and not box.attached:
+    if inbox.paused and not inbox.attached:
         return "resting (draining)", Condition("draining")
-    condition = _condition(box)
+    condition = _condition(inbox)
     outage = sources.outages.holding(seat.handle)
-    if outage is not None and outage.hold in box.holds:
+    if outage is not None and outage.hold in inbox.holds:
         if condition.code == outage.hold:
             condition = outage_condition(outage)
-        return f"{box_state(box)}: {outage_text(outage)}", condition
+        return f"{box_state(inbox)}: {outage_text(outage)}", condition
     failure = sources.turns.tally(seat.handle).failure
-    if failure and condition.code == "idle" and box.state in ("pulling", "idle"):
+    if failure and condition.code == "idle" and inbox.state in ("pulling", "idle"):
         return f"failing ({failure})", Condition("retry", failure)
-    return box_state(box), condition
+    return box_state(inbox), condition
 
 
 def _condition(inbox: BoxState) -> Condition:
     """Return the condition of a seat that runs no turn."""
     if not inbox.attached:
         return Condition("detached" if inbox.state == "detached" else "idle")
-    if brakes := active_holds(inbox):
-        return braked(inbox.holds, brakes)
+    if holds := active_holds(inbox):
+        return braked(inbox.holds, holds)
     return Condition("slot" if inbox.running else "idle")
 
 

@@ -16,12 +16,12 @@ async def ensure_mailboxes(broker: CompanyBroker, wanted: Sequence[Mailbox]) -> 
     """Create the missing mailboxes. Return the existing ones that have messages in flight.
 
     It lists first, because `ensure` costs one request for each mailbox that exists."""
-    seats = [box.topic for box in wanted if topics.handle_of(box.topic)]
+    seats = [mailbox.topic for mailbox in wanted if topics.handle_of(mailbox.topic)]
     only_inboxes = all(topic.endswith(".inbox") for topic in seats)
     patterns = (topics.INBOXES if only_inboxes else topics.AGENT, topics.NOTIFICATIONS)
     states = [one for part in await asyncio.gather(*map(broker.list, patterns)) for one in part]
     existing = {state.mailbox for state in states}
-    await _ensure(broker, [box for box in wanted if box not in existing])
+    await _ensure(broker, [mailbox for mailbox in wanted if mailbox not in existing])
     return frozenset(state.mailbox for state in states if state.in_flight)
 
 

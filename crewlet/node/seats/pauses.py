@@ -32,7 +32,7 @@ from crewlet.turns.stops import save_stops
 PAUSED: Final = "paused"
 """The hold name of a paused seat."""
 
-AGAIN_S: Final = 5.0
+RETRY_S: Final = 5.0
 """Backoff after the store or a seat did not answer."""
 
 log = structlog.get_logger(__name__)
@@ -92,21 +92,21 @@ class Pauses:
         author and time. It is safe to repeat after StoreUnavailable.
         """
 
-        def paused(known: Pause | None) -> Pause | None:
+        def paused(stored: Pause | None) -> Pause | None:
             new = Pause(True, by, self._clock.now(), by_seat=seat)
-            amended = known if known and known.paused else new
-            amended = structs.replace(amended, reason=reason or amended.reason)
-            if stop_running and not amended.stopped_by:
-                amended = structs.replace(amended, stopped_by=by, stopped_by_seat=seat)
-            return amended
+            pause = stored if stored and stored.paused else new
+            pause = structs.replace(pause, reason=reason or pause.reason)
+            if stop_running and not pause.stopped_by:
+                pause = structs.replace(pause, stopped_by=by, stopped_by_seat=seat)
+            return pause
 
         return await self._change(handle, by, paused, seat)
 
     async def resume(self, handle: str, by: str, *, seat: str = "") -> bool:
         """Resume a seat; return whether that changed it. Safe to repeat after StoreUnavailable."""
 
-        def resumed(known: Pause | None) -> Pause | None:
-            if known is None or not known.paused:
+        def resumed(stored: Pause | None) -> Pause | None:
+            if stored is None or not stored.paused:
                 return None
             return Pause(False, by, self._clock.now())
 
@@ -186,7 +186,7 @@ class PauseWatch:
         self._changed: asyncio.Queue[str] = asyncio.Queue()
         # The seats whose last change may not have reached them, because they were not on this node.
         self._absent: set[str] = set()
-        self.chore = Chore("pauses", self._follow, AGAIN_S, is_endless=True)
+        self.chore = Chore("pauses", self._follow, RETRY_S, is_endless=True)
 
     def established(self, handle: str) -> None:
         """Apply again a change that arrived before the seat was established on this node."""
@@ -205,7 +205,7 @@ class PauseWatch:
             while True:
                 handle = await self._changed.get()
                 if not await self._apply(handle):
-                    loop.call_later(AGAIN_S, self._changed.put_nowait, handle)
+                    loop.call_later(RETRY_S, self._changed.put_nowait, handle)
         finally:
             await watch.close()
 

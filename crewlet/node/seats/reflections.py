@@ -30,13 +30,13 @@ DRAIN_S: Final = 60.0
 log = structlog.get_logger(__name__)
 
 
-class _OfTurn(Struct):
+class _TurnIdOnly(Struct):
     turn_id: str = ""
 
 
 def turn_id_in(event: Event) -> str:
     """The id of the turn in a `turn_completed` event; the event's own id for any other."""
-    return event.value("turn", _OfTurn, _OfTurn()).turn_id or event.id
+    return event.value("turn", _TurnIdOnly, _TurnIdOnly()).turn_id or event.id
 
 
 class Reflections:

@@ -29,7 +29,7 @@ class RemovedSeats:
 
     def __init__(self, core: NodeCore, of_features: Callable[[], Sequence[Holdings]]) -> None:
         self._core = core
-        self._of_features = of_features
+        self._feature_holdings = of_features
         self._roster = Roster(core.broker.store, core.clock)
 
     async def all(self, company: Company) -> list[RemovedSeat]:
@@ -45,20 +45,20 @@ class RemovedSeats:
         delayed = await core.timers.delayed(handle)
         runs = [one.run for one in await RunStore(core.broker.store).list(handle)]
         runs = [run for run in runs if not run.told]
-        boxes = await core.broker.list(topics.of_agent(handle))
-        mail = sum(box.waiting + box.in_flight for box in boxes)
-        holds = Counter({MESSAGE: mail, DELAYED_TASK: len(delayed), RUN: len(runs)})
-        for count in self._of_features():
+        mailboxes = await core.broker.list(topics.of_agent(handle))
+        message_count = sum(state.waiting + state.in_flight for state in mailboxes)
+        holds = Counter({MESSAGE: message_count, DELAYED_TASK: len(delayed), RUN: len(runs)})
+        for count in self._feature_holdings():
             holds.update(await count(handle))
-        inbox = [box for box in boxes if box.mailbox == topics.inbox_of(handle)]
+        inbox = [state for state in mailboxes if state.mailbox == topics.inbox_of(handle)]
         # If it holds only questions about items, no person is needed until its retirement is due.
         is_about_items = holds.total() == sum(map(_asks_about_an_item, runs))
         return RemovedSeat(
             handle=handle,
             since=record.absent_since,
             holds=+holds,  # without the counts of 0
-            waiting=sum(box.waiting for box in inbox),
-            in_flight=sum(box.in_flight for box in inbox),
+            waiting=sum(state.waiting for state in inbox),
+            in_flight=sum(state.in_flight for state in inbox),
             needs_person=not is_about_items or is_due(record, core.clock.now()),
         )
 

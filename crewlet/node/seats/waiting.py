@@ -28,7 +28,7 @@ from crewlet.node.seats.listing import active_holds
 from crewlet.turns.messages.constituent import whatever_of
 from crewlet.turns.running import TurnRegistry
 
-TEXT_SHOWN: Final = 2_000
+MAX_TEXT_CHARS: Final = 2_000
 
 
 class WaitingRow(Struct, frozen=True, kw_only=True):
@@ -76,7 +76,7 @@ async def waits_of(node: SeatHere, handle: str) -> dict[str, str]:
     boxes = [box for box in (described.boxes if described else ()) if box.box == INBOX]
     holds = [hold for box in boxes for hold in active_holds(box)]
     waits = {row.event_id: row.waits_for async for row in waiting_rows(node, seat, holds)}
-    later = _held(seat, holds) if holds else f"{seat.name} takes earlier messages first"
+    later = _held_text(seat, holds) if holds else f"{seat.name} takes earlier messages first"
     return waits | {"": later}
 
 
@@ -85,22 +85,21 @@ async def waiting_rows(
 ) -> AsyncGenerator[WaitingRow]:
     """Yield the seat's oldest messages that have no turn, in the order of their turns."""
     inbox = node.seat_factory.inbox(seat.handle)
-    messages = await _messages(node, inbox)
+    messages = await _waiting_messages(node, inbox)
     turns = node.turns.all_of(seat.handle)
-    taken = {trigger for turn in turns for trigger in turn.triggers}
-    running = partitions(one for one in messages if one.id in taken)
-    left = [one for one in messages if one.id not in taken]
-    queue = in_order(partitions(left), await _head_starts(inbox, left))
+    running_ids = {trigger for turn in turns for trigger in turn.triggers}
+    running = partitions(one for one in messages if one.id in running_ids)
+    waiting = [one for one in messages if one.id not in running_ids]
+    queue = in_order(partitions(waiting), await _head_starts(inbox, waiting))
     paced_by = node.seat_factory.pace.waits(seat.handle)
     for index, partition in enumerate(queue):
         ahead = queue[:index]
-        # If the seat runs several turns at once, a chat waits only for other chats. A partition's
-        # `letters` are its messages.
+        # If the seat runs several turns at once, a chat waits only for other chats.
         if seat.max_concurrent > 1 and partition.messages[0].is_chat:
             ahead = [one for one in ahead if one.messages[0].is_chat]
         cause = _cause(seat, partition, running, holds, paced_by, is_node_full=node.turns.full)
         erasure = node.erasures.holding(seat.handle, partition.messages)
-        if erasure is not None and set(holds) <= {"deferred"}:  # it may have caused that one
+        if erasure is not None and set(holds) <= {"deferred"}:  # an erasure defers messages too
             cause, ahead = f"{seat.name} waits for {erasure.title}", []
         for message in partition.messages:
             content = whatever_of(event_of(message))
@@ -109,7 +108,7 @@ async def waiting_rows(
                 conversation=message.conversation,
                 at=content.timestamp,
                 sender=content.sender,
-                text=content.body[:TEXT_SHOWN],
+                text=content.body[:MAX_TEXT_CHARS],
                 waits_for=f"{cause}; {len(ahead)} ahead" if cause and ahead else cause,
                 ahead=len(ahead),
                 working_on=[turn.conversation for turn in turns],
@@ -130,7 +129,7 @@ def _cause(
     `paced_by` has the limits of the seat's pace that apply now. Only `rate` holds a chat up.
     """
     if holds:
-        return _held(seat, holds)
+        return _held_text(seat, holds)
     for code, what in paced_by.items():
         if code == "rate" or not partition.messages[0].is_chat:
             return f"{seat.name} waits for {what}"
@@ -140,7 +139,7 @@ def _cause(
     return f"the node of {seat.name} runs as many turns as it may" if is_node_full else ""
 
 
-def _held(seat: Seat, holds: Sequence[str]) -> str:
+def _held_text(seat: Seat, holds: Sequence[str]) -> str:
     return f"{seat.name} takes no messages ({', '.join(holds)})"
 
 
@@ -153,7 +152,7 @@ def _name_of(running: ReceivedMessage, waiting: ReceivedMessage) -> str:
     return "a chat" if running.is_chat else running.conversation.split(":", 1)[-1]
 
 
-async def _messages(node: SeatHere, inbox: ConsumerSpec) -> list[ReceivedMessage]:
+async def _waiting_messages(node: SeatHere, inbox: ConsumerSpec) -> list[ReceivedMessage]:
     """Read the oldest waiting messages from the broker.
 
     A busy consumer has not fetched the newest ones, so it cannot be asked.

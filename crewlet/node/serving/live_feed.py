@@ -31,22 +31,22 @@ from crewlet.web.live.tabs import Tab, fan_out
 
 TICK_S: Final = 0.25
 """How often the changes are sent to the open tabs."""
-LISTING_S: Final = 5.0
+LIST_SEATS_EVERY_S: Final = 5.0
 """How often all seats are listed."""
-ALARMS_S: Final = 15.0
+READ_ALARMS_EVERY_S: Final = 15.0
 """How often the alarms are read, which costs a listing on every node.
 
 An operator's act or a dead letter triggers a read sooner.
 """
 
-SLOW_S: Final = 60.0
+READ_TOTALS_EVERY_S: Final = 60.0
 """How often the spend and the dead letters are read."""
 
-FIRST_S: Final = 3.0
+FIRST_SNAPSHOT_WAIT_S: Final = 3.0
 """How long the first snapshot waits for its sources. The history takes up to 2 s."""
 
-SETTLED: Final = timedelta(seconds=2)
-"""Events of this age are taken to be in the history of their node."""
+HISTORY_LAG: Final = timedelta(seconds=2)
+"""An event of this age is assumed to be in its node's event store."""
 
 _CALLER: Final = Caller(0, "live stream")
 
@@ -74,7 +74,7 @@ class LiveFeed:
         self._transcripts: Subscription | None = None
         self._subscribed_at = node.clock.now()
         self._seeded = False
-        self._erasures = node.erasures.applied  # changes when a conversation is erased
+        self._erasures_seen = node.erasures.applied  # changes when a conversation is erased
         now = node.clock.monotonic()
         # When each of these reads is next due, by the monotonic clock.
         self._list_at = self._dead_at = self._spend_at = self._alarms_at = now
@@ -82,22 +82,27 @@ class LiveFeed:
         self._pauses: dict[str, datetime | None] = {}  # when each paused seat was paused
 
     async def run(self) -> None:
-        """Run until cancelled. Sending begins once each source was read, or after FIRST_S."""
+        """Run until cancelled.
+
+        Sending begins once each source was read, or after FIRST_SNAPSHOT_WAIT_S.
+        """
         chores = self._node.chores
         sources = (
-            ("live-history", self._read_history, LISTING_S),
+            ("live-history", self._read_history, LIST_SEATS_EVERY_S),
             ("live-seats", self._read_seats, 2 * TICK_S),
-            ("live-alarms", self._read_alarms, LISTING_S),
+            ("live-alarms", self._read_alarms, LIST_SEATS_EVERY_S),
         )
         first_reads = [asyncio.Event() for _ in sources]
         try:
             async with asyncio.TaskGroup() as group:
                 for (name, read, every_s), first_read in zip(sources, first_reads, strict=True):
                     group.create_task(
-                        chores.run(Chore(name, partial(_noted, read, first_read), every_s))
+                        chores.run(
+                            Chore(name, partial(_read_and_signal, read, first_read), every_s)
+                        )
                     )
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(FIRST_S):
+                    async with asyncio.timeout(FIRST_SNAPSHOT_WAIT_S):
                         for first_read in first_reads:
                             await first_read.wait()
                 await chores.run(Chore("live-deltas", self._tick, TICK_S))
@@ -108,8 +113,8 @@ class LiveFeed:
 
     async def _tick(self) -> None:
         """Send the changes to the tabs. Have the history loaded again if the view may be wrong."""
-        if self._erasures != self._node.erasures.applied:  # the view may quote erased texts
-            self._erasures = self._node.erasures.applied
+        if self._erasures_seen != self._node.erasures.applied:  # the view may quote erased texts
+            self._erasures_seen = self._node.erasures.applied
             self._projection.forget_events()
             self._seeded = False
         if not self._node.broker.connected:  # broadcasts are lost meanwhile
@@ -127,7 +132,7 @@ class LiveFeed:
 
     async def _read_alarms(self) -> None:
         if self._node.clock.monotonic() >= self._alarms_at:
-            self._alarms_at = self._node.clock.monotonic() + ALARMS_S
+            self._alarms_at = self._node.clock.monotonic() + READ_ALARMS_EVERY_S
             self._projection.alarms = tuple(await self._alarms())
 
     # -- the history ------------------------------------------------------------------
@@ -149,7 +154,7 @@ class LiveFeed:
         reads = [] if self._seeded else [self._seed()]
         if node.clock.monotonic() >= self._spend_at:
             reads.append(self._read_spend())
-        await asyncio.gather(*map(_logged, reads))
+        await asyncio.gather(*map(_log_failure, reads))
 
     async def _check_coverage(self) -> None:
         """Find out which nodes answer, and have the history reloaded if a silent one is back."""
@@ -186,8 +191,8 @@ class LiveFeed:
         """Read the spend of the last 24 hours. If that fails, the view has no stored total."""
         node = self._node
         spend = None
-        until = max(self._subscribed_at, node.clock.now() - SETTLED)
-        self._spend_at = node.clock.monotonic() + SLOW_S
+        until = max(self._subscribed_at, node.clock.now() - HISTORY_LAG)
+        self._spend_at = node.clock.monotonic() + READ_TOTALS_EVERY_S
         try:
             window = SpendArgs(since=until - timedelta(hours=24), until=until)
             total = (await node.history.spend(window)).total
@@ -202,12 +207,12 @@ class LiveFeed:
         """List all seats when that is due, and otherwise those whose holds may have changed."""
         node = self._node
         stale = self._projection.begin_listing()
-        whole = node.clock.monotonic() >= self._list_at
-        if whole:
-            self._list_at = node.clock.monotonic() + LISTING_S
+        is_full_listing = node.clock.monotonic() >= self._list_at
+        if is_full_listing:
+            self._list_at = node.clock.monotonic() + LIST_SEATS_EVERY_S
             self._projection.company = node.company.name
             mail = await mail_of(node.broker, topics.INBOXES) if node.broker.connected else None
-            await _logged(self._count_dead(broker_answers=mail is not None))
+            await _log_failure(self._count_dead(broker_answers=mail is not None))
             stale = self._projection.begin_listing() + stale
             seats = list(node.company.agents())
         elif stale:
@@ -222,12 +227,14 @@ class LiveFeed:
             self._pauses.pop(handle, None)
         live = [self._live_seat(row) for row in rows]
         if mail is not None:
-            await _logged(self._read_pauses(live))
-        self._projection.listed([self._dated(seat) for seat in live], node.clock.now(), whole=whole)
+            await _log_failure(self._read_pauses(live))
+        self._projection.listed(
+            [self._with_state_start(seat) for seat in live], node.clock.now(), whole=is_full_listing
+        )
 
     async def _count_dead(self, *, broker_answers: bool) -> None:
         if broker_answers and self._node.clock.monotonic() >= self._dead_at:
-            self._dead_at = self._node.clock.monotonic() + SLOW_S
+            self._dead_at = self._node.clock.monotonic() + READ_TOTALS_EVERY_S
             self._dead = (await count_letters(self._node.broker)).by_seat
 
     async def _read_pauses(self, seats: Sequence[LiveSeat]) -> None:
@@ -254,7 +261,7 @@ class LiveFeed:
         assert row.condition  # only the verb `seats` leaves it out
         return with_condition(known, row.condition, barred=barred)
 
-    def _dated(self, seat: LiveSeat) -> LiveSeat:
+    def _with_state_start(self, seat: LiveSeat) -> LiveSeat:
         """Add when the seat's state began, where this node knows it."""
         since = None
         if seat.state == "paused":
@@ -267,7 +274,7 @@ class LiveFeed:
         return seat if since is None else replace(seat, since=since)
 
 
-async def _logged(read: Awaitable[None]) -> None:
+async def _log_failure(read: Awaitable[None]) -> None:
     """Await a read and only log its failure: the stream goes on with what it has."""
     try:
         await read
@@ -277,7 +284,7 @@ async def _logged(read: Awaitable[None]) -> None:
         log.exception("stream_source_failed")
 
 
-async def _noted(read: Callable[[], Awaitable[None]], has_ended: asyncio.Event) -> None:
+async def _read_and_signal(read: Callable[[], Awaitable[None]], has_ended: asyncio.Event) -> None:
     """Run `read`, and set `has_ended` when it has ended, also with an error."""
     try:
         await read()

@@ -1,6 +1,7 @@
-"""Lets a node without a copy of a state log use another node's copy.
+"""Lets a node without a copy of a state log read and write it through a node that has one.
 
-This module is imported only once the company uses a log.
+Such a node, which has the role `data`, is called a holder. This module is imported only once the
+company uses a log.
 """
 
 from typing import Final
@@ -14,7 +15,7 @@ from crewlet.storage.statelog.holders.wire import subject_of
 from crewlet.storage.statelog.retention.rows import RetentionRows
 from crewlet.storage.statelog.service import StateLogService
 
-AGAIN_S: Final = 1.0
+SERVE_RETRY_S: Final = 1.0
 
 
 class HolderLink:
@@ -31,7 +32,7 @@ class HolderLink:
         self._subject = subject_of(node_id)
         self._server = HolderServer(service.replica_of, service.clock)
         self._served: Subscription | None = None
-        serve = Chore("holder", self._serve, AGAIN_S, is_once=True)
+        serve = Chore("holder", self._serve, SERVE_RETRY_S, is_once=True)
         self._task = service.chores.create_task(serve) if service.has_data else None
 
     async def stop(self) -> None:

@@ -15,8 +15,8 @@
 | `Retried`         | `rows`                   | it was retried, and where a listing shows it   |
 
 A task is a message that `send` or `request` gives to one seat. It has a `TaskRow` only if its
-sender has named it with an id. Only the node that runs the seat knows whether a turn is running,
-because no row says so.
+sender gave it an id; the code calls that a named task. Only the node that runs the seat knows
+whether a turn is running, because no row says so.
 
 `state` combines these facts into one state, and `service` answers callers on any node. `owner`
 decides cancels and expiries, which `ending` and `undoing` carry out. `signals` stores signals, and

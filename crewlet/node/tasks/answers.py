@@ -1,13 +1,13 @@
 """Lets a caller wait for the answer to a task, as `Node.request` and `send --wait` do.
 
-One listener hears the events of turns for all callers of a node. It may miss an event, for example
-while the connection is down. So a caller that has heard nothing for REREAD_S, or that comes after
-the send, also reads what is stored. For a task with an id, that includes the task's rows in the
-store. For other tasks there are only the stored events.
+One listener receives the events of turns for all callers of a node. It may miss an event, for
+example while the connection is down. So a caller that has received nothing for REREAD_S, or that
+starts to wait after the send, also reads what is stored. For a named task (one whose sender gave it
+an id), that includes the task's rows. Other tasks have only the stored events.
 
-The node that runs the seat publishes a task's events itself, and hears them all while it stays
-connected. A caller on that node therefore stops reading until the node has lost its connection or
-the seat. Without that, each waiting caller would poll the store.
+The node that runs the seat publishes a task's events itself, and receives them all while it stays
+connected. A caller on that node therefore goes idle: it stops reading until the node has lost its
+connection or the seat. Without that, each waiting caller would poll the store.
 """
 
 import asyncio
@@ -32,26 +32,26 @@ from crewlet.turns.turn_events import inquiry_state
 
 REREAD_S: Final = 10.0
 """How long a caller waits for an event before it reads what is stored."""
-RECENT: Final = 200
+EVENTS_PER_READ: Final = 200
 """The newest stored events of each watched type that one read takes, for all waiters."""
 
-READ_S: Final = 3.0
+MIN_READ_TIMEOUT_S: Final = 3.0
 """The least time for a read, so that a caller that does not wait still gets a stored answer."""
 
-FIRST_READ_S: Final = 1.0
+FIRST_READ_DELAY_S: Final = 1.0
 """The delay before the first read of a named task's rows, if the caller has just sent the task.
 
 The read can wait, because such a task has an earlier result only in a rare case: an earlier send
 was interrupted between publishing the task and writing its row.
 """
 
-IDLE_S: Final = 600.0
-"""After how long a resting caller reads anyway, in case its task ended without an event."""
+IDLE_REREAD_S: Final = 600.0
+"""After how long an idle caller reads anyway, in case its task ended without an event."""
 
 MAX_EXPECTED: Final = 128
 """For how many sent tasks the node collects events before any caller waits for them."""
 
-type Hearing = tuple[int, int] | None
+type ListeningSpan = tuple[int, int] | None
 """The epoch of this node's lease on a seat, and the number of the node's reconnects.
 
 While both stay the same, the node has missed no event of that seat. None if the node does not run
@@ -87,8 +87,11 @@ class Waiter:
         """Whether the task is suspended, and the last read has left out what it waits for."""
         self.worked: LedgerRow | None = None
         """The ledger's row of a named task, if this node has written or read it."""
-        self.hearing: Hearing = None
-        """The node's `Hearing` at this waiter's last read. None makes it read in the next round."""
+        self.hearing: ListeningSpan = None
+        """The node's `ListeningSpan` at this waiter's last read.
+
+        None makes it read in the next round.
+        """
 
     def is_before_task(self, event: Event) -> bool:
         """Whether the event is about an earlier task with the same id."""
@@ -112,7 +115,7 @@ class Answers:
         self._core = core
         self._own_epoch = own_epoch
         self._idling: dict[Waiter, None] = {}
-        self._next_look: asyncio.TimerHandle | None = None  # the timer that calls `_look`
+        self._idle_check: asyncio.TimerHandle | None = None  # one timer for all idle callers
         self._ledger = ledger
         self._tasks = TaskRows(core.broker.store, core.clock)
         self._inquiries = InquiryStore(core.broker.store)
@@ -124,7 +127,7 @@ class Answers:
         self._reads_begun = 0
         self._last_whole_read = 0
         self._stopped = False
-        ledger.on_result(self._hear_result)
+        ledger.on_result(self._on_result)
 
     async def listen(self) -> None:
         """Subscribe to the WATCHED events. If the broker is down, a later call tries again."""
@@ -133,14 +136,16 @@ class Answers:
         async with self._subscribing:
             with suppress(BrokerError):
                 for kind in WATCHED[len(self._subscriptions) :]:
-                    subscribing = self._core.queue.subscribe_stream(topics.event(kind), self._hear)
+                    subscribing = self._core.queue.subscribe_stream(
+                        topics.event(kind), self._on_event
+                    )
                     self._subscriptions.append(await subscribing)
 
     async def stop(self) -> None:
         """End all waits."""
         self._stopped = True
-        if self._next_look is not None:
-            self._next_look.cancel()
+        if self._idle_check is not None:
+            self._idle_check.cancel()
         for waiters in self._waiters.values():
             for waiter in waiters:
                 waiter.rows.put_nowait(None)
@@ -191,16 +196,18 @@ class Answers:
         named = is_named(waiter.event_id)
         # A named task may have ended long ago, and a late waiter may have missed events, so both
         # begin with a read. For a task that this caller has just stored, that read can wait.
-        is_read_put_off = named and waiter.is_new and timeout_s > FIRST_READ_S
+        is_read_put_off = named and waiter.is_new and timeout_s > FIRST_READ_DELAY_S
         if (named or waiter.is_late) and not is_read_put_off:
             # A task that was suspended often ends within moments, as after a signal. So the stored
             # events, which are many and tell only of its progress, are left for the second read.
-            is_hasty = named and timeout_s > FIRST_READ_S
-            await self._catch_up(waiter, timeout_s, with_events=not named, only_rows=is_hasty)
+            skips_events = named and timeout_s > FIRST_READ_DELAY_S
+            await self._catch_up(waiter, timeout_s, with_events=not named, only_rows=skips_events)
             is_read_put_off = waiter.lacks_progress
         while not (self._stopped and waiter.rows.empty()):
             is_idle = waiter in self._idling
-            pause_s = FIRST_READ_S if is_read_put_off else IDLE_S if is_idle else REREAD_S
+            pause_s = (
+                FIRST_READ_DELAY_S if is_read_put_off else IDLE_REREAD_S if is_idle else REREAD_S
+            )
             try:
                 async with asyncio.timeout(min(pause_s, deadline - now())):
                     row = await waiter.rows.get()
@@ -214,7 +221,7 @@ class Answers:
                     await self._catch_up(waiter, deadline - now(), with_events=not is_read_put_off)
                 is_read_put_off = False
                 continue
-            if row.final and named and (row := await self._confirmed(waiter, row)) is None:
+            if row.final and named and (row := await self._stored_end(waiter, row)) is None:
                 continue
             yield row
             if row.final:
@@ -240,7 +247,7 @@ class Answers:
             if not self._waiters[id]:
                 del self._waiters[id]
 
-    def _hear(self, topic: str, event: Event) -> None:
+    def _on_event(self, topic: str, event: Event) -> None:
         """Pass an event's progress to each caller whose task it is about."""
         for waiter in [one for id in ids_in(event) for one in self._waiters.get(id, ())]:
             if not waiter.is_before_task(event) and (row := waiter.tracker.progress(event)):
@@ -249,16 +256,16 @@ class Answers:
                     for id in (row.turn_id, *waiter.tracker.messages):
                         self._index(waiter, id)
 
-    def _hear_result(self, row: LedgerRow) -> None:
+    def _on_result(self, row: LedgerRow) -> None:
         """Give a result that this node has written to the ledger to the task's waiters."""
         for waiter in self._waiters.get(message_of(row.event_id), ()):
             waiter.worked = row
-            waiter.hearing = None  # the event of this result may get lost, so it must not rest
+            waiter.hearing = None  # the event of this result may get lost, so it must not idle
 
-    # -- resting ----------------------------------------------------------------------
+    # -- idle callers------------------------------------------------------------------
 
-    def _hearing(self, waiter: Waiter) -> Hearing:
-        """Return the node's `Hearing` for the waiter's task, or None if it may miss an event."""
+    def _listening_span(self, waiter: Waiter) -> ListeningSpan:
+        """Return the `ListeningSpan` for the waiter's task, or None if it may miss an event."""
         reconnects = self._core.queue.reconnects()
         # If the seat has asked a colleague, the task's last event may come from another node.
         if waiter.task is None or waiter.tracker.asking_seat or reconnects is None:
@@ -266,22 +273,24 @@ class Answers:
         epoch = self._own_epoch(waiter.task.handle)
         return None if epoch is None else (epoch, reconnects)
 
-    def _has_heard_all(self, waiter: Waiter) -> bool:
+    def _has_missed_nothing(self, waiter: Waiter) -> bool:
         """Whether the node has missed no event of the task since the waiter's last read."""
-        return waiter.hearing is not None and waiter.hearing == self._hearing(waiter)
+        return waiter.hearing is not None and waiter.hearing == self._listening_span(waiter)
 
-    def _idle(self, waiter: Waiter) -> None:
+    def _make_idle(self, waiter: Waiter) -> None:
         self._idling[waiter] = None
-        if self._next_look is None and not self._stopped:
-            self._next_look = asyncio.get_running_loop().call_later(REREAD_S, self._look)
+        if self._idle_check is None and not self._stopped:
+            self._idle_check = asyncio.get_running_loop().call_later(
+                REREAD_S, self._wake_if_events_missed
+            )
 
-    def _look(self) -> None:
-        """Wake the resting callers that may have missed an event. One timer serves them all."""
-        self._next_look = None
-        resting, self._idling = self._idling, {}
-        for waiter in resting:
-            if self._has_heard_all(waiter):
-                self._idle(waiter)
+    def _wake_if_events_missed(self) -> None:
+        """Wake the idle callers that may have missed an event. One timer serves them all."""
+        self._idle_check = None
+        idle, self._idling = self._idling, {}
+        for waiter in idle:
+            if self._has_missed_nothing(waiter):
+                self._make_idle(waiter)
             else:
                 waiter.rows.put_nowait(None)
 
@@ -290,9 +299,9 @@ class Answers:
     async def _catch_up(
         self, waiter: Waiter, left_s: float, *, with_events: bool, only_rows: bool = False
     ) -> None:
-        """Read what the waiter may have missed, and let it rest if it can miss nothing more.
+        """Read what the waiter may have missed, and let it idle if it can miss nothing more.
 
-        The waiter may rest once two things hold: the node has heard every event since the waiter's
+        The waiter may idle once two things hold: the node has heard every event since the waiter's
         last read of the task's rows, and the stored events, which tell of earlier progress, were
         read once. `with_events` says whether this call reads those events. With `only_rows` it
         does not read them even for a suspended task.
@@ -300,12 +309,12 @@ class Answers:
         named = is_named(waiter.event_id)
         was_idle = waiter in self._idling
         self._idling.pop(waiter, None)
-        is_current = self._has_heard_all(waiter) and not was_idle
+        is_current = self._has_missed_nothing(waiter) and not was_idle
         try:
-            async with asyncio.timeout(max(READ_S, left_s)):
+            async with asyncio.timeout(max(MIN_READ_TIMEOUT_S, left_s)):
                 if not is_current:
                     await self.listen()
-                    waiter.hearing = self._hearing(waiter)
+                    waiter.hearing = self._listening_span(waiter)
                 if named and not is_current:
                     await self._read_rows(waiter, only_rows=only_rows)
                 if with_events:
@@ -316,8 +325,8 @@ class Answers:
             waiter.hearing = None
         if len(self._subscriptions) < len(WATCHED):
             waiter.hearing = None
-        if is_current and with_events and self._has_heard_all(waiter):
-            self._idle(waiter)
+        if is_current and with_events and self._has_missed_nothing(waiter):
+            self._make_idle(waiter)
 
     async def _read_events(self, waiter: Waiter) -> None:
         """Give the newest stored events to all waiters, unless another waiter has just done so."""
@@ -325,9 +334,11 @@ class Answers:
             if self._last_whole_read <= waiter.reads:
                 self._reads_begun += 1
                 for kind in WATCHED:
-                    for topic, body in await self._core.broker.recent(topics.event(kind), RECENT):
+                    for topic, body in await self._core.broker.recent(
+                        topics.event(kind), EVENTS_PER_READ
+                    ):
                         with suppress(CorruptEvent):
-                            self._hear(topic, decode(body))
+                            self._on_event(topic, decode(body))
                 self._last_whole_read = self._reads_begun
             waiter.reads = self._reads_begun
 
@@ -336,7 +347,7 @@ class Answers:
         if (task := await self._tasks.get(waiter.event_id)) is None:
             return
         waiter.task = task
-        waiter.hearing = self._hearing(waiter)
+        waiter.hearing = self._listening_span(waiter)
         worked = waiter.worked
         if worked is None or worked.result is None or worked.result.outcome != "ack":
             worked = await self._ledger.with_result(task.handle, waiter.event_id)
@@ -363,21 +374,21 @@ class Answers:
                 for id in tracker.messages:
                     self._index(waiter, id)
 
-    async def _confirmed(self, waiter: Waiter, heard: Progress) -> Progress | None:
-        """Return the task's stored end, or None if the event that was heard is not its end.
+    async def _stored_end(self, waiter: Waiter, reported_end: Progress) -> Progress | None:
+        """Return the task's stored end, or None if the event `reported_end` is not its end.
 
         That event may belong to a second turn, to an old failure, or to an earlier task with this
         id. So a named task counts as ended only if its rows say so. The rows are written before the
         event is published.
         """
         task = waiter.task
-        known = None if task is None else final_row(task, waiter.worked)
+        stored_end = None if task is None else final_row(task, waiter.worked)
         # Only a known success needs no new read. A failed task may have been retried since.
-        if known is not None and known.outcome == "ack":
-            return known
+        if stored_end is not None and stored_end.outcome == "ack":
+            return stored_end
         waiter.hearing = None
         try:
-            if task is None or heard.outcome == "dead_letter":
+            if task is None or reported_end.outcome == "dead_letter":
                 task = await self._tasks.get(waiter.event_id)
             if task is None:
                 return None

@@ -39,10 +39,10 @@ from crewlet.turns.settling.reflect_outbox import send_unsent
 POLL_S: Final = 60.0
 """How often new dead letters are looked for, in case a broadcast was lost or a round failed."""
 
-REPLAYS_S: Final = 300.0
-"""How often to look for replays that a crash interrupted. A look reads one row per dead letter."""
+REPLAY_CHECK_S: Final = 300.0
+"""How often to check for replays that a crash interrupted. It reads one row per dead letter."""
 
-SETTLE_S: Final = 1.0
+BROADCAST_LAG_S: Final = 1.0
 """The wait after a broadcast, which arrives before its dead letter can be read."""
 
 NOTICE_TRACE: Final = "dead1e77"
@@ -82,11 +82,11 @@ class DeadLetterAlarm:
         finish = partial(
             finish_interrupted_replays, self._broker, Ledger(self._broker.store), self._clock
         )
-        announcing = Chore("dead-letters", announce, POLL_S, wake=stored, linger_s=SETTLE_S)
+        announcing = Chore("dead-letters", announce, POLL_S, wake=stored, linger_s=BROADCAST_LAG_S)
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(chores.run(announcing))
-                group.create_task(chores.run(Chore("cut-replays", finish, REPLAYS_S)))
+                group.create_task(chores.run(Chore("cut-replays", finish, REPLAY_CHECK_S)))
         finally:
             if subscription is not None:
                 await subscription.close()
@@ -115,17 +115,23 @@ class DeadLetterAlarm:
         other tasks that were waiting for this message.
         """
         row = row_of(head_of(letter))
-        dead = event_of(letter)
+        failed_event = event_of(letter)
         id = derived_id(types.DEAD_LETTER_STORED, letter.id, letter.at.isoformat())
         summary = summary_of(letter)
         continues: tuple[str, ...] = ()
-        if dead is not None and row.handle and letter.mailbox == topics.inbox_of(row.handle):
+        if (
+            failed_event is not None
+            and row.handle
+            and letter.mailbox == topics.inbox_of(row.handle)
+        ):
             await self._failure_marker.mark(letter)
             tasks = TaskRows(self._broker.store, self._clock)
-            waiting = await tasks.waiting_on(row.handle, dead)
-            continues = tuple(one for one in waiting if one != dead.id)
-            await self._reflect(row.handle, dead)
-        from_notice = dead is not None and dead.trace.trace_id.startswith(NOTICE_TRACE)
+            waiting = await tasks.waiting_on(row.handle, failed_event)
+            continues = tuple(one for one in waiting if one != failed_event.id)
+            await self._send_to_reflection(row.handle, failed_event)
+        from_notice = failed_event is not None and failed_event.trace.trace_id.startswith(
+            NOTICE_TRACE
+        )
         body = DeadLetterStored(
             letter_id=row.id,
             agent_role=row.handle,
@@ -139,7 +145,7 @@ class DeadLetterAlarm:
             summary=summary,
             continues=continues or msgspec.UNSET,
         )
-        trace = Trace.root() if dead is None else dead.trace.child()
+        trace = Trace.root() if failed_event is None else failed_event.trace.child()
         event = Event.new(types.DEAD_LETTER_STORED, id=id, at=letter.at, trace=trace, body=body)
         log.warning(
             "dead_letter_stored",
@@ -151,11 +157,11 @@ class DeadLetterAlarm:
         )
         await self._queue.publish(topics.event(event.type), event)
 
-    async def _reflect(self, handle: str, dead: Event) -> None:
+    async def _send_to_reflection(self, handle: str, failed_event: Event) -> None:
         """Send a finished turn to the seat's `reflect` mailbox, if its node died before that."""
         store = self._broker.store
-        for worked in (await Ledger(store).worked(handle, [dead.id])).values():
-            await send_unsent(store, self._queue, handle, worked)
+        for ledger_row in (await Ledger(store).worked(handle, [failed_event.id])).values():
+            await send_unsent(store, self._queue, handle, ledger_row)
 
     async def _notify(self, cause: str, letter: DeadLetter, summary: str) -> str:
         """Send a task to the seat of `dead_letters.to`. Return its handle, or '' if none got it."""
@@ -168,7 +174,7 @@ class DeadLetterAlarm:
             f"fixed, `crewlet dlq replay {letter.id}` delivers it again."
         )
         task = TaskAssigned(handle=handle, text=text, subject=f"Dead letter {letter.id}")
-        if _is_outsiders(letter, self._company()):
+        if _is_from_outsider(letter, self._company()):
             task = msgspec.structs.replace(task, outsider=True)
         if root := _root_of(letter):
             task = msgspec.structs.replace(task, root=root)
@@ -196,12 +202,12 @@ def _root_of(letter: DeadLetter) -> str:
     return f"{handle}/{message.conversation}" if handle and message.conversation else message.root
 
 
-def _is_outsiders(letter: DeadLetter, company: Company) -> bool:
+def _is_from_outsider(letter: DeadLetter, company: Company) -> bool:
     """Whether an outsider sent the dead message.
 
     The notice is then marked as an outsider's too, because its error may quote the outsider's text.
     """
-    dead = event_of(letter)
-    if dead is None or not topics.handle_of(letter.mailbox.topic):
+    failed_event = event_of(letter)
+    if failed_event is None or not topics.handle_of(letter.mailbox.topic):
         return False
-    return not from_insiders([turn_event(whatever_of(dead))], company, origin_was=True)
+    return not from_insiders([turn_event(whatever_of(failed_event))], company, origin_was=True)

@@ -26,7 +26,7 @@ from crewlet.node.tasks.rows import TaskRows
 from crewlet.turns.ledger.store import Ledger, LedgerRow, ledger_key, message_key
 from crewlet.turns.messages.constituent import whatever_of
 
-AT_ONCE: Final = 16
+READS_AT_ONCE: Final = 16
 """How many rows of the ledger are read at a time."""
 
 
@@ -98,12 +98,12 @@ async def oldest_first(broker: CompanyBroker, ids: Sequence[str]) -> list[str]:
     if len(ids) < 2:
         return list(ids)
     rank: dict[str, int] = {}
-    for number, head in enumerate(_as_sent(await letter_heads(broker))):
+    for number, head in enumerate(_in_send_order(await letter_heads(broker))):
         rank[head.id] = rank[head.event.id] = number
     return sorted(ids, key=lambda id: (id not in rank, rank.get(id, 0)))
 
 
-def _as_sent(heads: Iterable[LetterHead]) -> list[LetterHead]:
+def _in_send_order(heads: Iterable[LetterHead]) -> list[LetterHead]:
     return sorted(heads, key=lambda head: (head.event.at or head.at, int(head.id)))
 
 
@@ -111,9 +111,9 @@ async def finish_interrupted_replays(broker: CompanyBroker, ledger: Ledger, cloc
     """Finish each replay that has begun and has not dropped its dead letter, as after a kill.
 
     Raises StoreUnavailable or a BrokerError."""
-    heads = _as_sent(head for head in await letter_heads(broker) if head.handle)
-    for start in range(0, len(heads), AT_ONCE):
-        batch = heads[start : start + AT_ONCE]
+    heads = _in_send_order(head for head in await letter_heads(broker) if head.handle)
+    for start in range(0, len(heads), READS_AT_ONCE):
+        batch = heads[start : start + READS_AT_ONCE]
         begun = await asyncio.gather(*(ledger.has(one.handle, copy_id(one)) for one in batch))
         for head, has_begun in zip(batch, begun, strict=True):
             if has_begun:
@@ -145,18 +145,18 @@ async def replay(
     row = ReplayRow(id=letter.id, event_id=event.id if event else "", message_id=copy_id(letter))
     blocking = _blocking_keys(letter, event)
     if dry_run:
-        known = [await ledger.worked(seat, [key]) for seat, key in blocking]
+        ledger_rows = [await ledger.worked(seat, [key]) for seat, key in blocking]
         notes = [
             f"; would delete the ledger row: {_describe(row)}"
-            for rows in known
+            for rows in ledger_rows
             for row in rows.values()
         ]
         return msgspec.structs.replace(row, note=f"would go to {topic}{''.join(notes)}")
     handle = topics.handle_of(topic)
     if handle and await ledger.has(handle, row.message_id):  # an earlier replay has begun
-        if fate := await _fate_of_copy(broker, ledger, handle, letter, row):
+        if copy_state := await _state_of_copy(broker, ledger, handle, letter, row):
             await broker.drop_dead_letter(letter.id)
-            return msgspec.structs.replace(row, note=f"it was replayed before, and {fate}")
+            return msgspec.structs.replace(row, note=f"it was replayed before, and {copy_state}")
     elif handle:
         for seat, key in blocking:
             await ledger.forget(seat, key)
@@ -169,20 +169,21 @@ async def replay(
     receipt = await broker.publish(topic, letter.body, message_id=row.message_id)
     await broker.drop_dead_letter(letter.id)
     if event is not None and handle:
-        with suppress(StoreUnavailable):  # the position only spares a search
+        with suppress(StoreUnavailable):  # without it, a listing searches the inbox
             await tasks.mark_stored(handle, event, receipt.position)
     if receipt.duplicate:
         return msgspec.structs.replace(row, note="already replayed a moment ago")
     return msgspec.structs.replace(row, replayed=True, note=f"to {topic}")
 
 
-async def _fate_of_copy(
+async def _state_of_copy(
     broker: CompanyBroker, ledger: Ledger, handle: str, letter: DeadLetter, row: ReplayRow
 ) -> str:
-    """Describe what became of the copy of a replay that was cut; '' if it was never stored.
+    """Say where the copy from an interrupted replay is now, or return '' if it was never stored.
 
     The broker's duplicate check cannot tell, because it forgets an id after two minutes. The
-    mailbox is read first, because a message leaves it only after its end is stored."""
+    mailbox is read first, because a message leaves it only after its end is stored.
+    """
     async with aclosing(messages_in(broker, letter.mailbox)) as messages:
         async for message, _ in messages:
             if message.message_id == row.message_id:

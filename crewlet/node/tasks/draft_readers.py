@@ -31,10 +31,10 @@ It is half the connections of the node's socket, so that readers cannot lock out
 ASK_EVERY_S: Final = 0.05
 """How long a poll waits for new text. A reader that comes meanwhile joins the next poll."""
 
-ASK_S: Final = 1.0
+REPLY_TIMEOUT_S: Final = 1.0
 """The time limit for the owner's reply."""
 
-PAUSE_A_READER_S: Final = 0.0006
+PAUSE_PER_READER_S: Final = 0.0006
 """After a reply with text, the next poll waits this long for each reader of the node.
 
 The cost of a poll grows with its readers. So with many readers, the node asks less often and gets
@@ -47,7 +47,7 @@ MAX_WAITING: Final = AT_A_TIME // 2
 Further ones are answered at once, so that no poll is queued behind those that wait.
 """
 
-OWNER_EVERY_S: Final = 0.5
+OWNER_CHECK_S: Final = 0.5
 """How often to check whether another node has acquired a seat that runs here or has no owner."""
 
 MAX_REPLY_CHARS: Final = 900_000
@@ -102,14 +102,14 @@ class DraftReaders:
         self._drafts = core.turns.drafts
         self._owner_of = owner_of
         self._seats: dict[str, _Seat] = {}
-        self._count = 0  # of readers, for all seats
+        self._reader_count = 0  # of readers, for all seats
         self._waiting_polls = 0
         self._served: Subscription | None = None
 
     async def start(self) -> None:
         """Start answering other nodes."""
         subject = topics.node_drafts(self._core.node_id)
-        self._served = await self._core.broker.serve(subject, self._answer)
+        self._served = await self._core.broker.serve(subject, self._serve_poll)
 
     async def stop(self) -> None:
         if self._served is not None:
@@ -134,7 +134,7 @@ class DraftReaders:
                     reader.woken.set()
 
         waking = self._drafts.waking([(handle, id)], reader.woken)
-        with self._entered(handle, reader) as seat, waking:
+        with self._registered(handle, reader) as seat, waking:
             forwarding = asyncio.create_task(pass_on())
             forwarding.add_done_callback(lambda _: reader.woken.set())
             try:
@@ -162,9 +162,9 @@ class DraftReaders:
         return piece
 
     @contextmanager
-    def _entered(self, handle: str, reader: _Reader) -> Iterator[_Seat]:
+    def _registered(self, handle: str, reader: _Reader) -> Iterator[_Seat]:
         """Register the reader for the duration of the block. Raises TooManyReaders."""
-        if self._count >= MAX_READERS:
+        if self._reader_count >= MAX_READERS:
             raise TooManyReaders(
                 f"the node {self._core.node_id} has {MAX_READERS} readers of streams; "
                 "try again, or use another node"
@@ -172,12 +172,12 @@ class DraftReaders:
         if (seat := self._seats.get(handle)) is None:
             seat = self._seats[handle] = _Seat(self._other_owner(handle))
             seat.asking = asyncio.create_task(self._follow_owner(handle, seat))
-        self._count += 1
+        self._reader_count += 1
         seat.readers.append(reader)
         try:
             yield seat
         finally:
-            self._count -= 1
+            self._reader_count -= 1
             seat.readers.remove(reader)
             if not seat.readers and seat.asking is not None:
                 seat.asking.cancel()
@@ -193,7 +193,7 @@ class DraftReaders:
         """Keep asking the seat's owner while that is another node, and notice when it changes."""
         while True:
             if seat.elsewhere is None:
-                await asyncio.sleep(OWNER_EVERY_S)
+                await asyncio.sleep(OWNER_CHECK_S)
             else:
                 await self._ask_and_pause(seat.elsewhere, handle, seat.readers)
             if (owner := self._other_owner(handle)) != seat.elsewhere:
@@ -211,7 +211,9 @@ class DraftReaders:
         next_at = clock.monotonic() + ASK_EVERY_S
         with suppress(NoReply):  # the next round asks again
             if await self._fetch(owner, handle, readers):
-                next_at = clock.monotonic() + min(self._count * PAUSE_A_READER_S, ASK_EVERY_S)
+                next_at = clock.monotonic() + min(
+                    self._reader_count * PAUSE_PER_READER_S, ASK_EVERY_S
+                )
         await asyncio.sleep(max(0.0, next_at - clock.monotonic()))
 
     async def _fetch(self, owner: str, handle: str, readers: list[_Reader]) -> bool:
@@ -220,7 +222,7 @@ class DraftReaders:
         if not ready:
             return False
         body = msgspec.json.encode(_Poll(handle, [(one.id, one.cursor) for one in ready]))
-        reply = await ask_node(self._core.broker, topics.node_drafts(owner), body, ASK_S)
+        reply = await ask_node(self._core.broker, topics.node_drafts(owner), body, REPLY_TIMEOUT_S)
         pieces = msgspec.json.decode(reply, type=list[Piece | None])
         for reader, piece in zip(ready, pieces, strict=False):
             if piece is not None:
@@ -228,7 +230,7 @@ class DraftReaders:
                 reader.woken.set()
         return any(pieces)
 
-    async def _answer(self, body: bytes) -> bytes:
+    async def _serve_poll(self, body: bytes) -> bytes:
         poll = msgspec.json.decode(body, type=_Poll)
         pieces = self._read(poll)
         if not any(pieces) and self._waiting_polls < MAX_WAITING:

@@ -77,21 +77,21 @@ class Exchanges:
         for id, observation in _observations_in(event):
             # An id can be reused a week after its task has ended. The event belongs to the newest
             # task with this id that was not sent long after the event.
-            begun = (
+            candidates = (
                 one for one in self._by_id.get(id, ()) if one.timestamp < observation.at + SAME_TASK
             )
-            if (task := next(begun, None)) is not None:
+            if (task := next(candidates, None)) is not None:
                 self.observe(task, observation)
 
     def observe(self, task: Event, observation: Observation) -> None:
         """Note an observation. The earliest final one wins; without one, the latest does."""
-        known = self.observation_of(task)
-        if known is None:
+        current = self.observation_of(task)
+        if current is None:
             wins = True
-        elif known.final:
-            wins = observation.final and observation.at < known.at
+        elif current.final:
+            wins = observation.final and observation.at < current.at
         else:
-            wins = observation.final or _order(observation) > _order(known)
+            wins = observation.final or _order(observation) > _order(current)
         if wins:
             self._observations[task.id, task.timestamp] = observation
 
@@ -102,7 +102,7 @@ class Exchanges:
         return (observation := self.observation_of(task)) is not None and observation.final
 
     def exchange_of(self, task: Event) -> Exchange:
-        asked = Exchange(
+        exchange = Exchange(
             id=task_id_of(task),
             event_id=task.id,
             at=task.timestamp,
@@ -111,12 +111,12 @@ class Exchanges:
             state="waiting",
         )
         if (observation := self.observation_of(task)) is None:
-            return asked
+            return exchange
         state = _STATES.get(observation.outcome, "waiting")
         if state not in ("done", "failed"):
-            return structs.replace(asked, state=state, turn_id=observation.turn_id)
+            return structs.replace(exchange, state=state, turn_id=observation.turn_id)
         return structs.replace(
-            asked,
+            exchange,
             state=state,
             answer=observation.answer,
             outcome=observation.outcome,
@@ -155,14 +155,14 @@ def _ends_in(event: Event, ids: Sequence[str], turn: Observation) -> dict[str, O
     That state replaces the turn's own result, which may be only "I have asked".
     """
     answer = event.value("answer", str, "")
-    own = InquiryState(
+    turn_result = InquiryState(
         callers=tuple(ids),
         outcome=event.value("outcome", str, ""),
         reason=event.value("reason", str, ""),
         work=event.value("work", str, ""),
         verdict=event.value("verdict", str, ""),
     )
-    results = (own, *event.value("inquiries", tuple[InquiryState, ...], ()))
+    results = (turn_result, *event.value("inquiries", tuple[InquiryState, ...], ()))
     return {id: _end(one, answer, turn) for one in results for id in one.callers}
 
 

@@ -24,7 +24,7 @@ from crewlet.broker.dead_letter_reads import (
 )
 from crewlet.broker.port import CompanyBroker, DeadLetter
 from crewlet.errors import StoreUnavailable
-from crewlet.node.tasks.dead_letters import AT_ONCE, summary_of
+from crewlet.node.tasks.dead_letters import READS_AT_ONCE, summary_of
 from crewlet.node.tasks.rows import TaskRows
 
 ANNOUNCED: Final = StoreTable(
@@ -75,7 +75,7 @@ class FailureMarker:
             if announced is not None and not self._has_marked(announced):
                 self._marked = announced
         async with aclosing(letters_after(self._broker, self._marked)) as letters:
-            while batch := await take(letters, AT_ONCE):
+            while batch := await take(letters, READS_AT_ONCE):
                 await asyncio.gather(*map(self.mark, batch))
                 self._marked = cursor_of(batch[-1])
         if not self._has_marked(last):  # the letter `last` was deleted meanwhile

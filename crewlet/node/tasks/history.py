@@ -43,16 +43,16 @@ from crewlet.turns.ledger.store import Ledger
 MAX_CHARS: Final = 4_000_000
 """The most characters of tasks and answers on a page. A single larger task is still shown."""
 
-SKEW: Final = timedelta(seconds=5)
+CLOCK_SKEW: Final = timedelta(seconds=5)
 """The allowance for nodes' clocks: a turn's events may seem this much older than its task."""
 
-EVENT_LATE: Final = timedelta(minutes=1)
+END_EVENT_LOST_AFTER: Final = timedelta(minutes=1)
 """If a finished turn has no event of its end after this long, a crash has lost that event."""
 
-PEEKED: Final = 100
-"""The most messages that one look into an inbox shows."""
+MAX_PEEKED: Final = 100
+"""The most messages that one peek at an inbox returns."""
 
-TURNS: Final = "agent_turn_*"
+TURN_EVENT_TYPES: Final = "agent_turn_*"
 
 
 async def read_history(
@@ -94,7 +94,7 @@ class _PageReader:
         self._ledger = Ledger(core.broker.store)
         self._now = core.clock.now()
         self._handle = handle
-        self._own = EventsArgs(seat=handle, conversation=conversation)
+        self._filter = EventsArgs(seat=handle, conversation=conversation)
         """The filter for this conversation's events."""
         self._page = Exchanges(())
         self._from_rows: dict[tuple[str, datetime], Exchange] = {}
@@ -102,7 +102,7 @@ class _PageReader:
         self._is_complete = True
 
     async def read(self, limit: int, before: str) -> HistoryPage:
-        wanted = structs.replace(self._own, type=types.TASK_ASSIGNED, cursor=before)
+        wanted = structs.replace(self._filter, type=types.TASK_ASSIGNED, cursor=before)
         sent = await self._events.details(wanted, limit)
         has_gap = not sent.coverage.complete
         if has_gap:
@@ -121,7 +121,7 @@ class _PageReader:
         if has_gap and self._is_complete and await self._may_lack_task(sent.cursor, until):
             self._is_complete = False
         exchanges = [self._exchange_of(task) for task in self._page.tasks]
-        kept = _fitting(exchanges)
+        kept = _within_size_limit(exchanges)
         cursor = sent.cursor
         if len(kept) < len(exchanges):
             cursor = cursor_of("events", Key(micros(kept[-1].at), kept[-1].event_id))
@@ -139,15 +139,15 @@ class _PageReader:
         tasks have ended by then. Only while some have not are later events read, in periods that
         double in length.
         """
-        since = self._page.tasks[-1].timestamp - SKEW
+        since = self._page.tasks[-1].timestamp - CLOCK_SKEW
         await self._read_turns(since, until)
-        await self._for_each_open(self._read_rows)
-        while until is not None and self._open():
+        await self._for_each_unresolved(self._read_rows)
+        while until is not None and self._unresolved_tasks():
             span = until - since
             since = until
             until = until + 2 * span if until + 2 * span < self._now else None
             await self._read_turns(since, until)
-        await self._for_each_open(self._read_other_ends)
+        await self._for_each_unresolved(self._read_other_ends)
 
     async def _may_lack_task(self, cursor: str, until: datetime | None) -> bool:
         """Whether a task of this page may be missing, because a crash left a gap in an event store.
@@ -156,16 +156,16 @@ class _PageReader:
         this collects the task ids from both places, and looks for one that has no event. It also
         returns True if there are too many messages or turns to read.
         """
-        waiting = await self._broker.peek(topics.inbox_of(self._handle), PEEKED)
+        waiting = await self._broker.peek(topics.inbox_of(self._handle), MAX_PEEKED)
         starts = structs.replace(
-            self._own, type=types.AGENT_TURN_STARTED, since=_time_of(cursor), until=until
+            self._filter, type=types.AGENT_TURN_STARTED, since=_time_of(cursor), until=until
         )
         turns = await self._events.details(starts, MAX_PAGE)
-        ids = _tasks_among(waiting, self._own.conversation)
+        ids = _tasks_among(waiting, self._filter.conversation)
         for start in self._decoded(turns):
             if start.value("woken_as", str, "") == types.TASK_ASSIGNED:
                 ids |= tasks_among(start.value("triggers", tuple[str, ...], ()))
-        if len(waiting) == PEEKED or turns.cursor:
+        if len(waiting) == MAX_PEEKED or turns.cursor:
             return True
         for id in ids.difference(task.id for task in self._page.tasks):
             if await self._recorded(id) is None:
@@ -179,21 +179,23 @@ class _PageReader:
                 return decode(bytes(found.event))
         return None
 
-    def _open(self) -> list[Event]:
+    def _unresolved_tasks(self) -> list[Event]:
         """Return the page's tasks that have neither a final event nor a state from the store."""
         unended = (task for task in self._page.tasks if not self._page.has_ended(task))
         return [task for task in unended if (task.id, task.timestamp) not in self._from_rows]
 
-    async def _for_each_open(self, read: Callable[[Event], Awaitable[None]]) -> None:
-        tasks = self._open()
+    async def _for_each_unresolved(self, read: Callable[[Event], Awaitable[None]]) -> None:
+        tasks = self._unresolved_tasks()
         for at in range(0, len(tasks), AT_ONCE):
             await asyncio.gather(*map(read, tasks[at : at + AT_ONCE]))
 
     async def _read_turns(self, since: datetime, until: datetime | None) -> None:
         """Read the period's turn events, the newest first, until each task has a state."""
         limit = min(MAX_PAGE, 2 * len(self._page.tasks) + 10)  # a start and an end for each
-        wanted = structs.replace(self._own, type=TURNS, since=since, until=until, limit=limit)
-        while self._open():
+        wanted = structs.replace(
+            self._filter, type=TURN_EVENT_TYPES, since=since, until=until, limit=limit
+        )
+        while self._unresolved_tasks():
             page = await self._events.details(wanted)
             for event in self._decoded(page):
                 self._page.add(event)
@@ -237,18 +239,18 @@ class _PageReader:
         A task that was taken as the answer to an agent's question has had no turn, and counts as
         done. If a real turn has finished long ago without an event, its answer is lost.
         """
-        worked = await self._ledger.with_result(self._handle, task.id)
+        ledger_row = await self._ledger.with_result(self._handle, task.id)
         observation = self._page.observation_of(task)
-        if worked is None:
+        if ledger_row is None:
             return
-        has_had_turn = worked.turn_id.startswith("turn-")
+        has_had_turn = ledger_row.turn_id.startswith("turn-")
         if not has_had_turn:
             self._page.observe(
                 task, Observation(at=self._now, outcome=FINISHED, answer="", final=True)
             )
             return
-        lacks_end_event = observation is None or observation.at < worked.completed_at
-        if lacks_end_event and worked.completed_at + EVENT_LATE < self._now:
+        lacks_end_event = observation is None or observation.at < ledger_row.completed_at
+        if lacks_end_event and ledger_row.completed_at + END_EVENT_LOST_AFTER < self._now:
             self._is_complete = False
             self._from_rows[task.id, task.timestamp] = _unknown(self._page.exchange_of(task))
 
@@ -288,7 +290,7 @@ def _unknown(exchange: Exchange) -> Exchange:
     return structs.replace(exchange, state="unknown")
 
 
-def _fitting(exchanges: Sequence[Exchange]) -> list[Exchange]:
+def _within_size_limit(exchanges: Sequence[Exchange]) -> list[Exchange]:
     """Return the first exchanges whose texts fit into MAX_CHARS, but at least one."""
     kept: list[Exchange] = []
     chars = 0

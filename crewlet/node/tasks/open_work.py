@@ -46,24 +46,24 @@ class OpenWork(Struct, frozen=True):
         self.tasks.setdefault(handle, {}).update((task.id, task.at) for task in tasks)
 
     def has_task(self, handle: str, until: datetime, but: Collection[str] = ()) -> bool:
-        """Whether the seat has a task that was sent `until` then, and whose id is not in `but`."""
+        """Whether the seat has a task that was sent by the time `until` and is not in `but`."""
         return any(at <= until and id not in but for id, at in self.tasks.get(handle, {}).items())
 
 
-async def open_work(broker: CompanyBroker, further: Sequence[OpenIds] = ()) -> OpenWork:
-    """Collect the open ids, also those of `further`. Raises StoreUnavailable or a BrokerError.
+async def open_work(broker: CompanyBroker, feature_ids: Sequence[OpenIds] = ()) -> OpenWork:
+    """Collect the open ids, also those of `feature_ids`. Raises StoreUnavailable or a BrokerError.
 
     Work may move during the search, between an inbox and a timer, a run or a dead letter. It is
     stored in the new place before it leaves the old one. So those other places are read both before
     and after the inboxes, and no work is missed.
     """
     found = OpenWork()
-    await _add_outside_inboxes(found, broker, further)
+    await _add_outside_inboxes(found, broker, feature_ids)
     async for handle, message, event in inbox_messages(broker):
         found.waiting_since.setdefault(handle, message.at)
         found.ids.update(ids_of(event))
         found.add_tasks(handle, tasks_of(event))
-    await _add_outside_inboxes(found, broker, further)
+    await _add_outside_inboxes(found, broker, feature_ids)
     # An inquiry links a task to the colleagues' replies that it needs. If one of its messages is
     # open, the rows of all of them must stay.
     for inquiry in await InquiryStore(broker.store).all():
@@ -73,7 +73,7 @@ async def open_work(broker: CompanyBroker, further: Sequence[OpenIds] = ()) -> O
 
 
 async def _add_outside_inboxes(
-    found: OpenWork, broker: CompanyBroker, further: Sequence[OpenIds]
+    found: OpenWork, broker: CompanyBroker, feature_ids: Sequence[OpenIds]
 ) -> None:
     """Add what timers, runs, dead letters and the features' open work need."""
     ids = found.ids
@@ -90,7 +90,7 @@ async def _add_outside_inboxes(
         # row in the ledger must stay, or the next replay would run the message again.
         ids.update(ids_of(event), [copy_id(letter)])
         found.add_tasks(topics.handle_of(letter.mailbox.topic) or "", tasks_of(event))
-    for read in further:
+    for read in feature_ids:
         ids.update(await read())
 
 
@@ -123,18 +123,18 @@ async def messages_in(
 
     With a broker that has no `peek_after`, it yields only what one `peek` returns.
     """
-    most = first_page
-    while page := await _page(broker, mailbox, after, most):
+    limit = first_page
+    while page := await _page(broker, mailbox, after, limit):
         for message in page:
             with suppress(CorruptEvent):
                 yield message, decode(message.body)
         after = page[-1].position
-        most = PAGE
+        limit = PAGE
 
 
 async def _page(
-    broker: CompanyBroker, mailbox: Mailbox, after: int, most: int
+    broker: CompanyBroker, mailbox: Mailbox, after: int, limit: int
 ) -> Sequence[Waiting]:
     if isinstance(broker, PeeksFurther):
-        return await broker.peek_after(mailbox, after, most)
+        return await broker.peek_after(mailbox, after, limit)
     return [one for one in await broker.peek(mailbox, PAGE) if one.position > after]

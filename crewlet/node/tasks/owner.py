@@ -47,7 +47,7 @@ from crewlet.turns.pending import PendingTurn, StopRequest
 from crewlet.turns.runs.events import ENDS, is_undoing, triggers_of, woken_task
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 
-AGAIN_S: Final = 1.0
+RETRY_S: Final = 1.0
 """The wait before an unfinished cancel, or a turn whose checks have failed, is tried again."""
 
 SWEEP_S: Final = 600.0
@@ -135,11 +135,11 @@ class TaskOwner:
             await seat.remove(task)
             return "shared"
         seat.remember(task, cancel)
-        await self._carry_out(seat, task)
+        await self._apply_cancel(seat, task)
         return "cancelled"
 
     async def cancel_question(self, handle: str, task: str, by: str) -> None:
-        """Cancel the seat's work on a question of a consult, whose own task is cancelled."""
+        """Cancel the seat's work on a colleague's question, whose asking task was cancelled."""
         if (seat := self.seat(handle)) is None:
             raise StoreUnavailable(f"this node is not sure that it has {handle}")
         await seat.load()
@@ -175,7 +175,7 @@ class TaskOwner:
         own = (work for work in self._serving if work.seat.handle == handle)
         return [work for work in own if any(trigger in messages for trigger in _triggers(work))]
 
-    async def _carry_out(self, seat: SeatCancels, event_id: str) -> None:
+    async def _apply_cancel(self, seat: SeatCancels, event_id: str) -> None:
         """Stop the task's turn, or end the task if it has none."""
         if event_id not in seat.unfinished:
             return
@@ -192,8 +192,8 @@ class TaskOwner:
         turns = self._turns_of(seat.handle, messages)
         stop = StopRequest(cancel.by or HOST, cancel.result.reason, undoes=True)
         for work in turns:
-            is_last_turn = any(is_undoing(event_of(message)) for message in work.messages)
-            if not (is_last_turn or _serves_others(seat, event_id, _triggers(work))):
+            is_undo_turn = any(is_undoing(event_of(message)) for message in work.messages)
+            if not (is_undo_turn or _serves_others(seat, event_id, _triggers(work))):
                 work.stop(stop, self._host.turns)
         # Note the cancel now. A stopped turn may take long to end, and its branch must not be
         # merged automatically meanwhile.
@@ -203,12 +203,17 @@ class TaskOwner:
             seat.unfinished.discard(event_id)
 
     async def _end_cancelled(self, seat: SeatCancels, event_id: str, cancel: Cancel) -> None:
-        """End a task that has no turn. If it has steps to undo, its last turn records its end."""
+        """End a task that has no turn.
+
+        If the task has steps with `undo=`, start one more turn for them. That turn records the end.
+        """
         host, handle = self._host, seat.handle
         row = await self._rows.get(event_id)
         steps = await stored_steps(host.store, handle, event_id, row)
-        worked = await host.ledger.with_result(handle, event_id)
-        has_ended = (worked is not None and worked.result) or (row is not None and row.dead_letter)
+        ledger_row = await host.ledger.with_result(handle, event_id)
+        has_ended = (ledger_row is not None and ledger_row.result) or (
+            row is not None and row.dead_letter
+        )
         is_undone_later = False
         with suppress(UnreadableRow):  # the alarm names the row, and the task must still end
             await withdraw_consults(host, steps, cancel)
@@ -239,18 +244,18 @@ class TaskOwner:
             nonlocal sweep_at
             await seat.load()
             for event_id in sorted(seat.unfinished):
-                await self._carry_out(seat, event_id)
+                await self._apply_cancel(seat, event_id)
             if seat.rows and self._host.clock.monotonic() >= sweep_at:
                 await self._sweep(seat)
                 sweep_at = self._host.clock.monotonic() + SWEEP_S
 
         def every_s() -> float | None:
             if seat.unfinished or not seat.is_current:
-                return AGAIN_S
+                return RETRY_S
             return SWEEP_S if seat.rows else None
 
         name = f"open-cancels {handle}"
-        await chores.run(Chore(name, finish, every_s, wake=seat.changed, linger_s=AGAIN_S))
+        await chores.run(Chore(name, finish, every_s, wake=seat.changed, linger_s=RETRY_S))
 
     async def _sweep(self, seat: SeatCancels) -> None:
         """Delete the cancels that are older than any message which they could concern."""
@@ -285,7 +290,7 @@ class TaskOwner:
 
         Return a Defer if the store has failed, so that the turn must wait, and otherwise None.
         """
-        return await self._checked(work, self._drop)
+        return await self._with_cancels(work, self._drop_ended_messages)
 
     async def serve(self, work: PendingTurn, run: Callable[[], Awaitable[Outcome]]) -> Outcome:
         """Call `run` for the messages whose tasks may still run, and let cancels find the turn.
@@ -296,13 +301,15 @@ class TaskOwner:
             return await run()
         self._serving[work] = None
         try:
-            deferral = await self._checked(work, self._begin)
+            deferral = await self._with_cancels(work, self._prepare_turn)
             outcome = deferral or (await run() if work.messages else Ack())
         finally:
             del self._serving[work]
         if not seat.unfinished:
             return outcome
-        deferral = await self._checked(work, self._drop)  # a cancel has come during the turn
+        deferral = await self._with_cancels(
+            work, self._drop_ended_messages
+        )  # a cancel has come during the turn
         if work.messages or isinstance(outcome, Ack):
             return outcome
         # All its messages were dropped, so the turn's failure must not cause a retry.
@@ -321,14 +328,15 @@ class TaskOwner:
     def _seat_of(self, work: PendingTurn) -> SeatCancels | None:
         """Return the cancels of the turn's seat, or None if no cancel can concern the turn.
 
-        That is so without a seat lease, and if no message can belong to a task with an id.
+        None can if the turn has no seat lease, or if none of its messages can belong to a task with
+        an id.
         """
         lease = work.partition.right
-        if not isinstance(lease, SeatLease) or not any(map(_may_be_of_task, work.messages)):
+        if not isinstance(lease, SeatLease) or not any(map(_may_belong_to_task, work.messages)):
             return None
         return self._seat_under(work.seat.handle, lease)
 
-    async def _checked(
+    async def _with_cancels(
         self, work: PendingTurn, action: Callable[[SeatCancels, PendingTurn], Awaitable[None]]
     ) -> Defer | None:
         """Apply `action` with the seat's cancels loaded. Defer the messages if the store fails."""
@@ -341,12 +349,12 @@ class TaskOwner:
         except Fenced:
             raise
         except OUTAGES as error:
-            # A FreeDefer uses up no delivery attempt. Only a leased mailbox can do that.
+            # A FreeDefer does not count as a delivery attempt, but needs a leased mailbox.
             defer = FreeDefer if is_leased(first.delivery) else Defer
-            return defer(f"could not tell whether the task may still run: {error}", AGAIN_S)
+            return defer(f"could not tell whether the task may still run: {error}", RETRY_S)
         return None
 
-    async def _drop(self, seat: SeatCancels, work: PendingTurn) -> None:
+    async def _drop_ended_messages(self, seat: SeatCancels, work: PendingTurn) -> None:
         """Finish the messages of cancelled and expired tasks, so that they get no turn."""
         for message in (one for one in work.messages if not is_undoing(event_of(one))):
             await seat.remove_if_outdated(message.id, event_of(message).timestamp)
@@ -357,10 +365,10 @@ class TaskOwner:
             if are_all_cancelled:
                 # Record a reply or a run's end as handled. Otherwise it would be sent again.
                 if message.id not in event_ids:
-                    await self._record(seat, [message.id])
+                    await self._record_handled(seat, [message.id])
                 work.finish([message.id])
                 for event_id in sorted(event_ids):
-                    await self._carry_out(seat, event_id)
+                    await self._apply_cancel(seat, event_id)
             elif await is_expired(self._host, seat.handle, message):
                 await self._end_expired(seat, message.id, task_id_of(event_of(message)))
                 work.finish([message.id])
@@ -381,15 +389,15 @@ class TaskOwner:
         letter = await self._host.broker.dead_letter(row.letter)
         return letter is not None and letter.message_id == delivery.message_id
 
-    async def _begin(self, seat: SeatCancels, work: PendingTurn) -> None:
+    async def _prepare_turn(self, seat: SeatCancels, work: PendingTurn) -> None:
         """Prepare a turn: drop the messages that must not run, and note which may yet expire."""
-        await self._drop(seat, work)
+        await self._drop_ended_messages(seat, work)
         work.finish([one.id for one in work.messages if await self._is_dead_letter(one)])
         work.resumed_ids = await self._resumed_ids(work)
         if expiring := [one for one in work.messages if expiry_of(event_of(one)) is not None]:
             work.start = Expiry(self._host, seat, expiring)
 
-    async def _record(self, seat: SeatCancels, keys: list[str]) -> None:
+    async def _record_handled(self, seat: SeatCancels, keys: list[str]) -> None:
         """Record these messages in the ledger as handled, without a turn."""
         host = self._host
         now = host.clock.now()
@@ -409,8 +417,8 @@ class TaskOwner:
                 if is_named(message.id) or woken_task(event_of(message)):  # its event has the id
                     continue
                 # A reply to a Python handler shares its task's steps, but does not resume it.
-                triggers = triggers_of([event_of(message)]) if _may_be_of_task(message) else ()
-                tasks = await self._tasks_behind(work.seat.handle, triggers)
+                triggers = triggers_of([event_of(message)]) if _may_belong_to_task(message) else ()
+                tasks = await self._tasks_for_triggers(work.seat.handle, triggers)
                 for event_id in sorted(filter(is_named, tasks)):
                     if (row := await self._rows.get(event_id)) and row.id:
                         task_ids.append(row.id)
@@ -418,11 +426,11 @@ class TaskOwner:
 
     async def _tasks_of(self, handle: str, message: ReceivedMessage) -> set[str]:
         """Return the event ids of the tasks that the message is, or continues."""
-        if not _may_be_of_task(message):
+        if not _may_belong_to_task(message):
             return set()
-        return await self._tasks_behind(handle, _triggers_and_tasks([event_of(message)]))
+        return await self._tasks_for_triggers(handle, _triggers_and_tasks([event_of(message)]))
 
-    async def _tasks_behind(self, handle: str, triggers: tuple[str, ...]) -> set[str]:
+    async def _tasks_for_triggers(self, handle: str, triggers: tuple[str, ...]) -> set[str]:
         """Return the tasks among the triggers, and those that wait for the replies among them."""
         replies = [trigger for trigger in triggers if is_derived(trigger) and not is_named(trigger)]
         inquiries = await self._inquiries.of(handle, replies)
@@ -434,7 +442,7 @@ def _serves_others(seat: SeatCancels, event_id: str, triggers: Iterable[str]) ->
     return any(other != event_id and other not in seat.rows for other in tasks_among(triggers))
 
 
-def _may_be_of_task(message: ReceivedMessage) -> bool:
+def _may_belong_to_task(message: ReceivedMessage) -> bool:
     """Whether the message is a task with an id, or may continue one."""
     return is_named(message.id) or event_of(message).type in _CONTINUING
 

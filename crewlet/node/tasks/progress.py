@@ -58,8 +58,8 @@ class TaskTracker:
         """The handle of the task's seat once it has asked a colleague, and '' before that."""
         self.awaits: tuple[str, ...] = ()
         # The ids of the colleagues' replies that are expected, and of those that have had a turn.
-        self._due: set[str] = set()
-        self._arrived: set[str] = set()
+        self._expected_replies: set[str] = set()
+        self._handled_replies: set[str] = set()
         self._seen: set[str] = set()  # event ids
         self._suspended: set[str] = set()  # turn ids
 
@@ -80,7 +80,7 @@ class TaskTracker:
             return Progress(
                 outcome=outcome, final=False, reason=started.run_id, deadline=started.deadline
             )
-        self._arrived |= self.messages.intersection(ids)
+        self._handled_replies |= self.messages.intersection(ids)
         if outcome == "suspend":
             self.resumes_as(turn_id)
         row = Progress(
@@ -106,7 +106,7 @@ class TaskTracker:
         answer, and not from the single `turn`.
         """
         self.messages.update(inquiry.due)
-        self._due = set(inquiry.due)
+        self._expected_replies = set(inquiry.due)
         self.awaits = inquiry.awaits
         is_final = inquiry.outcome in FINAL
         answer = turn.answer if inquiry.answer is UNSET else inquiry.answer
@@ -115,7 +115,7 @@ class TaskTracker:
             outcome=inquiry.outcome,
             final=is_final,
             answer=answer if is_final and answer else None,
-            reason=inquiry.reason or self._asked(),
+            reason=inquiry.reason or self._awaiting_text(),
             work=inquiry.work or UNSET,
             verdict=inquiry.verdict or UNSET,
             awaits=inquiry.awaits or UNSET,
@@ -123,13 +123,14 @@ class TaskTracker:
 
     def timeout(self) -> Progress:
         """Return the last update for a caller whose time is up. It names late colleagues."""
-        # A reply stays in `_due` while its turn waits or is retried, but its colleague is not late.
-        if self._due <= self._arrived:
+        # A reply stays in `_expected_replies` while its turn waits or is retried, but its colleague
+        # is not late.
+        if self._expected_replies <= self._handled_replies:
             return Progress(outcome="timeout", final=True)
         awaits = self.awaits or UNSET
-        return Progress(outcome="timeout", final=True, reason=self._asked(), awaits=awaits)
+        return Progress(outcome="timeout", final=True, reason=self._awaiting_text(), awaits=awaits)
 
-    def _asked(self) -> str:
+    def _awaiting_text(self) -> str:
         return f"it has asked {', '.join(self.awaits)}" if self.awaits else ""
 
     def _outcome(self, event: Event, ids: tuple[str, ...]) -> str:
@@ -159,19 +160,19 @@ def _inquiries_in(event: Event) -> tuple[InquiryState, ...]:
     return event.value("inquiries", tuple[InquiryState, ...], ())
 
 
-def final_row(task: TaskRow, worked: LedgerRow | None) -> Progress | None:
+def final_row(task: TaskRow, ledger_row: LedgerRow | None) -> Progress | None:
     """Return the last update of a task with an id, or None if the task has not ended.
 
-    `worked` is the task's row in the ledger of finished turns, if it has one.
+    `ledger_row` is the task's row in the ledger of finished turns, if it has one.
     """
-    if worked is not None and (result := worked.result) is not None:
+    if ledger_row is not None and (result := ledger_row.result) is not None:
         return Progress(
             outcome=result.outcome,
             final=True,
             answer=result.answer or None,
             reason=result.reason,
-            turn_id=worked.turn_id,
-            node=worked.node,
+            turn_id=ledger_row.turn_id,
+            node=ledger_row.node,
             work=result.work or UNSET,
             verdict=result.verdict or UNSET,
         )

@@ -43,18 +43,18 @@ async def _letter_of(host: TaskHost, task: str, row: TaskRow) -> DeadLetter | No
     The task's row has the letter's id. Only if that is missing or outdated are all letters
     searched.
     """
-    known = await host.broker.dead_letter(row.letter) if row.letter else None
-    if known is not None and await _is_of(host, known, task, row.handle):
-        return known
+    recorded = await host.broker.dead_letter(row.letter) if row.letter else None
+    if recorded is not None and await _is_letter_of(host, recorded, task, row.handle):
+        return recorded
     if row.dead_letter:
         for head in await letter_heads(host.broker, topic=topics.inbox(row.handle)):
             letter = await host.broker.dead_letter(head.id)
-            if letter is not None and await _is_of(host, letter, task, row.handle):
+            if letter is not None and await _is_letter_of(host, letter, task, row.handle):
                 return letter
     return None
 
 
-async def _is_of(host: TaskHost, letter: DeadLetter, task: str, handle: str) -> bool:
+async def _is_letter_of(host: TaskHost, letter: DeadLetter, task: str, handle: str) -> bool:
     """Whether the dead message is the task itself, or a message that the task was waiting for."""
     if letter.mailbox != topics.inbox_of(handle) or (event := event_of(letter)) is None:
         return False

@@ -23,12 +23,12 @@ async def running_sort_keys(
 
     `serving` has the tasks that are in a turn. Raises StoreUnavailable.
     """
-    known = suspended.of(handle)
-    others = set(serving)
+    suspended_keys = suspended.of(handle)
+    candidates = set(serving)
     for inquiry in await InquiryStore(host.store).all():
-        others.update(() if inquiry.result else inquiry.callers)
-    unread = {task for task, sort_key in known.items() if sort_key is None}
-    unread.update(task for task in others if is_named(task) and task not in known)
+        candidates.update(() if inquiry.result else inquiry.callers)
+    unread = {task for task, sort_key in suspended_keys.items() if sort_key is None}
+    unread.update(task for task in candidates if is_named(task) and task not in suspended_keys)
     rows = TaskRows(host.store, host.clock)
     sort_keys = []
 
@@ -36,12 +36,12 @@ async def running_sort_keys(
         row = await rows.get(task)
         if row is None or not row.id or row.handle != handle:
             return
-        if task not in known:
+        if task not in suspended_keys:
             sort_keys.append((row.position, row.id))
         elif await has_ended(task):
             suspended.discard(task)
-        elif task in known:
-            known[task] = row.position, row.id
+        elif task in suspended_keys:
+            suspended_keys[task] = row.position, row.id
 
     async def has_ended(task: str) -> bool:
         if host.runs.of_message(handle, task):
@@ -49,9 +49,9 @@ async def running_sort_keys(
         worked = await host.ledger.with_result(handle, task)
         return worked is not None and worked.result is not None
 
-    for some in batched(unread, AT_ONCE, strict=False):
-        await asyncio.gather(*map(read, some))
-    return sorted([*sort_keys, *filter(None, known.values())])
+    for batch in batched(unread, AT_ONCE, strict=False):
+        await asyncio.gather(*map(read, batch))
+    return sorted([*sort_keys, *filter(None, suspended_keys.values())])
 
 
 async def stored_suspensions(host: TaskHost, handle: str) -> SuspendedTasks:

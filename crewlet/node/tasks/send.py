@@ -45,7 +45,8 @@ from crewlet.node.webhooks.ingress import check_storage
 
 RETRY_S: Final = 0.5
 
-ROW_S: Final = 1.0
+ROW_WAIT_S: Final = 1.0
+"""How long a repeated send waits for the first sender to write the task's row."""
 
 
 class IdReused(NodeRefused):
@@ -174,14 +175,14 @@ def _row_of(handle: str, task: Event) -> TaskRow:
 
 
 def _digest(task: Event) -> str:
-    """A digest of what a repeat of the task must have too. The id salts it."""
+    """Return a digest of the task's id, conversation and text, which a repeated send must match."""
     parts = (task.id, conversation_identity(task), task.value("text", str, ""))
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32]
 
 
-def _check_repeat(task: Event, first: str) -> None:
-    """Raise IdReused if the `first` task with this id has another digest. '' is an unknown one."""
-    if first and first != _digest(task):
+def _check_repeat(task: Event, first_digest: str) -> None:
+    """Raise IdReused if the first task with this id had another digest. '' means it is unknown."""
+    if first_digest and first_digest != _digest(task):
         raise IdReused(
             f"the id {task_id_of(task)!r} names a task with another text or conversation: give "
             "this one a new id, or wait for that one with `answer`"
@@ -191,7 +192,8 @@ def _check_repeat(task: Event, first: str) -> None:
 async def _first_digest(core: NodeCore, handle: str, task: Event, position: int) -> str:
     """Return the digest of the task that the broker has at `position` under this one's id.
 
-    If that has left the inbox, its sender has ROW_S to write its row. Return '' if it does not.
+    If that has left the inbox, its sender has ROW_WAIT_S to write its row. Return '' if it does
+    not.
     """
     inbox = topics.inbox_of(handle)
     async with aclosing(messages_in(core.broker, inbox, max(position - 1, 0), 1)) as messages:
@@ -202,7 +204,7 @@ async def _first_digest(core: NodeCore, handle: str, task: Event, position: int)
     for _ in range(20):
         if (row := await rows.get(task.id)) is not None:
             return row.digest
-        await asyncio.sleep(ROW_S / 20)
+        await asyncio.sleep(ROW_WAIT_S / 20)
     return ""
 
 

@@ -64,16 +64,16 @@ from crewlet.turns.ledger.store import Result
 from crewlet.turns.runs.state_machine import Run
 from crewlet.turns.runs.store import RunStore
 
-LOOK_S: Final = 1.0
+STATUS_TIMEOUT_S: Final = 1.0
 """How long `status` waits for the owner. Without its reply, a running task reads `waiting`."""
 
-VIEW_S: Final = 3.0
+LISTING_TIMEOUT_S: Final = 3.0
 """How long a listing of tasks waits for the owner."""
 
-ASK_S: Final = 6.0
+ACTION_TIMEOUT_S: Final = 6.0
 """How long one try of a cancel, a retry or an expiry waits for the owner."""
 
-AGAIN_S: Final = 0.25
+RETRY_S: Final = 0.25
 """The pause between two tries of a cancel or a retry."""
 
 
@@ -201,11 +201,11 @@ class Tasks:
 
     async def status(self, handle: str, id: str) -> TaskStatus:
         """Return the task's state. Raises NodeRefused for a wrong seat or id, StoreUnavailable."""
-        await self._check(handle, id)
+        await self._check_seat_and_id(handle, id)
         facts = await self._facts(handle, id)
         if (status := status_of(handle, id, facts)).has_ended or status.state == "delayed":
             return status
-        activity = (await self._ask(Question("look", handle, id), LOOK_S)).activity
+        activity = (await self._ask(Question("look", handle, id), STATUS_TIMEOUT_S)).activity
         if not activity.is_running:  # its turn may have ended since the read
             await self.owner.failure_marker.catch_up()
             facts = await self._facts(handle, id)
@@ -226,7 +226,9 @@ class Tasks:
         status = await self.status(handle, id)
         if status.has_ended:
             return structs.replace(status, note=why_not_cancelled(status, Activity()))
-        return await self._have_done(Question("cancel", handle, id, by), deadline, within_s)
+        return await self._ask_until_confirmed(
+            Question("cancel", handle, id, by), deadline, within_s
+        )
 
     async def retry(self, handle: str, id: str, *, within_s: float) -> TaskStatus:
         """Retry a failed task. The seat's owner does it, so that two calls never overlap.
@@ -234,8 +236,8 @@ class Tasks:
         Raises as `cancel`.
         """
         deadline = self._host.clock.monotonic() + within_s
-        await self._check(handle, id)
-        return await self._have_done(Question("retry", handle, id), deadline, within_s)
+        await self._check_seat_and_id(handle, id)
+        return await self._ask_until_confirmed(Question("retry", handle, id), deadline, within_s)
 
     async def reschedule(self, handle: str, id: str, delay_s: float) -> TaskStatus:
         """Make a delayed task due in `delay_s`. Raises as `status`.
@@ -244,7 +246,7 @@ class Tasks:
         write to the timer decides which wins. The task's row is updated afterwards.
         """
         check_delay(delay_s)
-        await self._check(handle, id)
+        await self._check_seat_and_id(handle, id)
         event_id = named_id(handle, id)
         at = self._host.clock.now() + timedelta(seconds=delay_s)
         status = status_of(handle, id, await self._facts(handle, id))
@@ -260,13 +262,13 @@ class Tasks:
     ) -> TaskStatus:
         """Store a signal for the task's wait `name`. Raises as `status` and `Signals.send`."""
         data = checked_signal(name, value)
-        await self._check(handle, id)
+        await self._check_seat_and_id(handle, id)
         company = self._host.company()
         handler = company.handler_of(seat) if (seat := company.seat(handle)) else None
         if company.has_model(handle) or (handler is not None and handler.command):
-            way = "send it a task in that conversation instead"
+            remedy = "send it a task in that conversation instead"
             raise NodeRefused(
-                f"only a Python handler waits for signals, and {handle} has none: {way}"
+                f"only a Python handler waits for signals, and {handle} has none: {remedy}"
             )
         return await self._signals.send(handle, id, name, data, call or new_id())
 
@@ -282,7 +284,7 @@ class Tasks:
 
     async def check_known(self, handle: str, id: str) -> None:
         """Raise NodeRefused unless the seat has a task with this id. Also raises as `status`."""
-        await self._check(handle, id)
+        await self._check_seat_and_id(handle, id)
         if status_of(handle, id, await self._facts(handle, id)).state == "unknown":
             raise NodeRefused(f"{handle} has no task {id!r}; an id is kept for seven days")
 
@@ -294,9 +296,9 @@ class Tasks:
         check_page(state, limit, after)
         view = SeatView()
         if state not in ("failed", "delayed"):
-            silent = SeatView(waits={"": f"no node has answered for {handle}"})
+            no_reply_view = SeatView(waits={"": f"no node has answered for {handle}"})
             question = Question("view_waiting" if state == "waiting" else "view", handle, "")
-            view = (await self._ask(question, VIEW_S)).view or silent
+            view = (await self._ask(question, LISTING_TIMEOUT_S)).view or no_reply_view
         facts, status = partial(self._facts, handle), partial(self.status, handle)
         listing = TaskList(self._host, handle, facts, status, view, self.owner.failure_marker)
         return await listing.page(state, limit, after)
@@ -311,8 +313,8 @@ class Tasks:
         if not self._is_removed(handle):
             return True
         roster = Roster(self._host.store, self._host.clock)
-        known = await roster.of(handle) if topics.is_handle(handle) else None
-        return known is not None and known.record.state != "retired"
+        entry = await roster.of(handle) if topics.is_handle(handle) else None
+        return entry is not None and entry.record.state != "retired"
 
     async def has_had_tasks(self, handle: str) -> bool:
         """Whether this is or was an agent seat. A retired one's logs and events outlast it."""
@@ -331,7 +333,7 @@ class Tasks:
         if not await self.has_tasks(handle):
             check_seat(self._host.company(), handle)
 
-    async def _check(self, handle: str, id: str) -> None:
+    async def _check_seat_and_id(self, handle: str, id: str) -> None:
         await self.check_seat(handle)
         check_id(id)
 
@@ -351,20 +353,22 @@ class Tasks:
 
     async def _expire(self, timer: Timer) -> bool:
         question = Question("expire", timer.handle, timer.id, at=timer.at)
-        return (await self._ask(question, ASK_S)).is_done
+        return (await self._ask(question, ACTION_TIMEOUT_S)).is_done
 
     # -- between a node and the seat's owner --------------------------------------------
 
-    async def _have_done(self, question: Question, deadline: float, within_s: float) -> TaskStatus:
+    async def _ask_until_confirmed(
+        self, question: Question, deadline: float, within_s: float
+    ) -> TaskStatus:
         """Ask until the owner confirms a cancel or a retry. Raises NoOwner."""
         verb, handle, id = question.verb, question.handle, question.id
         may_have_acted = False
         while (left_s := deadline - self._host.clock.monotonic()) > 0:
-            answer = await self._ask(question, min(ASK_S, left_s))
+            answer = await self._ask(question, min(ACTION_TIMEOUT_S, left_s))
             if answer.is_done:
                 return structs.replace(await self.status(handle, id), note=answer.note)
             may_have_acted |= answer.may_have_acted
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_S)
         if may_have_acted:
             what = f"the node of {handle} did not confirm the {verb} of {id!r}"
             raise NoOwner(f"{what} within {within_s:g} s; it may be stored, and a repeat is safe")

@@ -67,22 +67,22 @@ class Signals:
                 if earlier is None or earlier.row.call != call:
                     raise NoOpenTask(f"{handle} takes no signal for the task {id!r}: {why}")
                 return status
-        task, until = waiting or await self._as_stored(handle, event_id, name, facts)
+        task, until = waiting or await self._stored_task_and_deadline(handle, event_id, name, facts)
         now = host.clock.now()
         row = StepRow(event_id, now, name, kind="signal", since=since_of(task), call=call)
-        if until is not None and until <= now:  # the handler has yet to come back and see that
+        if until is not None and until <= now:  # timed out, but the handler has not resumed yet
             row, value = structs.replace(row, kind="timeout", call=""), NONE
-        first = await add_signal(host.store, key, StoredStep(row, value))
-        # Also after a repeat, because the first sender may have died before this.
-        await host.runs.waits.arrived(handle, key, first)
+        winner = await add_signal(host.store, key, StoredStep(row, value))
+        # Wake the wait after a repeat too, because the first sender may have died before it did.
+        await host.runs.waits.arrived(handle, key, winner)
         if (
             waiting is None
             and status_of(handle, id, await self._facts(handle, id)).reason == ERASED
         ):
             await erase_steps(host.store, handle, event_id)
             raise NoOpenTask(f"{handle} takes no signal for the task {id!r}: it was erased")
-        note = TOO_LATE if first.row.kind == "timeout" else NOT_FIRST
-        return structs.replace(status, note="" if first.row.call == call else note)
+        note = TOO_LATE if winner.row.kind == "timeout" else NOT_FIRST
+        return structs.replace(status, note="" if winner.row.call == call else note)
 
     def _waiting_here(
         self, handle: str, event_id: str, name: str
@@ -97,7 +97,7 @@ class Signals:
                     return run.origin.tasks[0], wait.until
         return None
 
-    async def _as_stored(
+    async def _stored_task_and_deadline(
         self, handle: str, event_id: str, name: str, facts: Facts
     ) -> tuple[TaskRef, datetime | None]:
         """Return the task, and its wait's deadline if that has begun. Raises NodeRefused."""

@@ -45,14 +45,14 @@ from crewlet.turns.messages.cancelled import erase_cancelled
 from crewlet.turns.runs.early import erase_unclaimed
 from crewlet.turns.settling.reflect_outbox import UNSENT, erase_unsent
 
-EVERY: Final = timedelta(hours=6)
+SWEEP_INTERVAL: Final = timedelta(hours=6)
 """The time between two sweeps.
 
 It is well below a day, because a sweep must see each tombstone of a deleted row before that
 expires.
 """
 
-LOOK_S: Final = 60.0
+POLL_S: Final = 60.0
 """How often a node looks whether a sweep is due.
 
 A node also waits this long after its start, so that its seats can use the store first.
@@ -61,10 +61,10 @@ A node also waits this long after its start, so that its seats can use the store
 OVERDUE: Final = KEPT + timedelta(days=1)
 """A row of this age shows that no sweep has run for a day, unless the row is still needed."""
 
-PROBE_S: Final = 1.0
+OVERDUE_CHECK_TIMEOUT_S: Final = 1.0
 """How long a stop waits to learn whether a sweep is overdue."""
 
-AT_STOP_S: Final = 5.0
+SWEEP_AT_STOP_TIMEOUT_S: Final = 5.0
 """The time limit for a sweep while the node stops."""
 
 log = structlog.get_logger(__name__)
@@ -85,28 +85,28 @@ class Sweeps:
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
-        self._has_looked = False
+        self._has_polled = False
         self._swept_at: datetime | None = None
-        self.chore = Chore("ended-work", self._sweep_if_due, LOOK_S, first_s=LOOK_S)
+        self.chore = Chore("ended-work", self._sweep_if_due, POLL_S, first_s=POLL_S)
 
     async def _sweep_if_due(self) -> None:
-        """Sweep if EVERY has passed by the wall clock, which goes on while the machine sleeps."""
+        """Sweep once SWEEP_INTERVAL has passed by the wall clock, which includes time asleep."""
         host = self._host
         now = host.clock.now()
-        is_due = self._swept_at is None or abs(now - self._swept_at) >= EVERY
+        is_due = self._swept_at is None or abs(now - self._swept_at) >= SWEEP_INTERVAL
         # One node is enough: the node that runs the scheduler. Without a scheduler, each sweeps.
         if is_due and host.scheduler_node() in ("", host.node_id):
             await sweep(host)
             self._swept_at = now
-        self._has_looked = True
+        self._has_polled = True
 
     async def at_stop(self) -> None:
         """Sweep while the node stops, if a sweep is overdue.
 
-        A node that runs within a short script never lives for `LOOK_S`, and would never sweep.
+        A node that runs within a short script never lives for `POLL_S`, and would never sweep.
         """
         try:
-            if not self._has_looked:
+            if not self._has_polled:
                 await _sweep_if_overdue(self._host)
         except OUTAGES as error:
             log.log(level_of(error), "sweep_postponed", error=str(error) or "it took too long")
@@ -118,10 +118,10 @@ async def _sweep_if_overdue(host: TaskHost) -> None:
     """Sweep if the ledger's oldest row is OVERDUE."""
     first = None
     with suppress(*OUTAGES):  # the broker may have stopped first, which needs no warning
-        async with asyncio.timeout(PROBE_S):
+        async with asyncio.timeout(OVERDUE_CHECK_TIMEOUT_S):
             first = await first_row(host.store, WORKED)
     if first is not None and first.value.completed_at + OVERDUE < host.clock.now():
-        async with asyncio.timeout(AT_STOP_S):
+        async with asyncio.timeout(SWEEP_AT_STOP_TIMEOUT_S):
             await sweep(host)
 
 
@@ -165,7 +165,7 @@ class _EndedWork:
         self._work = work
         self._now = now
         self._steps = EndedSteps(host.store, TaskRows(host.store, host.clock), work.ids, now)
-        self._late: list[tuple[str, str]] = []
+        self._long_tasks: list[tuple[str, str]] = []
         """The seat and event id of each task whose row is erased long after its first send.
 
         The ordered scan of the steps may miss those of such a task, so they are erased one by one.
@@ -175,14 +175,14 @@ class _EndedWork:
 
     async def erase(self, links: Sequence[Row[list[str]]]) -> None:
         store = self._store
-        records = Rule(WORKED, KEPT, lambda one: one.completed_at, self._needs_record)
-        await erase_ended(store, records, self._now)
+        ledger_rule = Rule(WORKED, KEPT, lambda one: one.completed_at, self._needs_ledger_row)
+        await erase_ended(store, ledger_rule, self._now)
         await InquiryStore(store).erase_ended(links, self._work.ids)
-        tasks = Rule(task_rows.ROWS, KEPT, lambda one: one.at, self._needs_row)
-        await erase_ended(store, tasks, self._now)
+        task_rule = Rule(task_rows.ROWS, KEPT, lambda one: one.at, self._needs_task_row)
+        await erase_ended(store, task_rule, self._now)
         await self._erase_rows_of(list(self._tasks))
         await self._steps.erase()
-        for handle, task in self._late:
+        for handle, task in self._long_tasks:
             await self._steps.erase_of(handle, task)
 
     async def _erase_rows_of(self, tasks: Collection[str]) -> None:
@@ -195,13 +195,13 @@ class _EndedWork:
             entry = await task_rows.ROWS.read(self._store, task)
             if entry is None or (at := entry.value.at) is None or self._now < at + KEPT:
                 continue
-            if not await self._needs_row(entry):
+            if not await self._needs_task_row(entry):
                 await task_rows.ROWS.discard(self._store, task, entry.revision)
 
-    async def _needs_record(self, entry: Row[LedgerRow]) -> bool:
+    async def _needs_ledger_row(self, entry: Row[LedgerRow]) -> bool:
         """Whether an old row of the ledger must stay. If not, its task is added to `_tasks`."""
-        worked = entry.value
-        message = message_of(worked.event_id)
+        ledger_row = entry.value
+        message = message_of(ledger_row.event_id)
         if message in self._work.ids:
             return True
         if is_named(message):
@@ -211,12 +211,12 @@ class _EndedWork:
         # row stays while its seat's inbox has a message that is at least as old.
         handle = entry.key.partition(".")[0]
         since = self._work.waiting_since.get(handle)
-        return since is not None and since <= worked.completed_at
+        return since is not None and since <= ledger_row.completed_at
 
-    async def _needs_row(self, entry: Row[TaskRow]) -> bool:
+    async def _needs_task_row(self, entry: Row[TaskRow]) -> bool:
         """Whether a task's old row must stay: the task is open, or its result is still stored.
 
-        It also takes the task out of `_tasks`, and adds it to `_late` if it has lasted long.
+        It also takes the task out of `_tasks`, and adds it to `_long_tasks` if it has lasted long.
         """
         row = entry.value
         self._tasks.discard(entry.key)
@@ -224,6 +224,6 @@ class _EndedWork:
             return True
         if await self._ledger.with_result(row.handle, entry.key) is not None:
             return True
-        if row.replayed or (row.at is not None and row.at + KEPT + EVERY < self._now):
-            self._late.append((row.handle, entry.key))
+        if row.replayed or (row.at is not None and row.at + KEPT + SWEEP_INTERVAL < self._now):
+            self._long_tasks.append((row.handle, entry.key))
         return False

@@ -22,9 +22,10 @@ async def withdraw_consults(host: TaskHost, steps: TaskSteps, cancel: Cancel) ->
 
 
 async def begin_undoing(host: TaskHost, steps: TaskSteps, cancel: Cancel) -> bool:
-    """Send the message for the task's last turn. Return False if it has nothing to undo.
+    """Send the message that starts a turn to run the `undo=` functions of the task's steps.
 
-    That turn records the task's result. A repeat sends a copy, which the seat skips.
+    Return False if the task has nothing to undo. That turn records the task's result. A repeat
+    sends a copy of the message, which the seat skips.
     """
     if not (keys := tuple(event_key(steps, id) for id in await events_to_replay(steps))):
         return False

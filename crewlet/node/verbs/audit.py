@@ -34,19 +34,19 @@ def record_act(
     may have the `op_id` and `position` of a write, or the code that it was `refused` with.
     """
     target = node.node_id if target is None else target
-    named = target if all(map(_is_name, target.split(","))) else ""
-    facts = reply if isinstance(reply, Mapping) else {}
+    safe_target = target if all(map(_is_name, target.split(","))) else ""
+    reply_fields = reply if isinstance(reply, Mapping) else {}
     actor = caller.token or caller.person or caller.user
     by_tool = caller.transport == "mcp"
     tool = verb.replace(".", "_") if by_tool else ""
     # A listing of events shows only the summary, so the summary names the seat and the tool too.
     who = f"{actor} as {caller.seat}" if caller.seat not in ("", actor) else actor
-    what = f"{tool or verb} {named}".strip() + (" over MCP" if by_tool else "")
+    what = f"{tool or verb} {safe_target}".strip() + (" over MCP" if by_tool else "")
     body = OperatorActed(
         actor=actor,
         uid=caller.uid,
         verb=verb,
-        target=named,
+        target=safe_target,
         outcome=outcome,
         summary=f"{who}: {what}, {outcome}",
         via=caller.via,
@@ -54,9 +54,9 @@ def record_act(
         actor_seat=caller.seat,
         transport=caller.transport or ("socket" if caller.uid >= 0 else "http"),
         tool=tool,
-        op_id=str(facts.get("op_id") or ""),
-        position=str(facts.get("position") or "") if "op_id" in facts else "",
-        refusal=str(facts.get("refused") or ""),
+        op_id=str(reply_fields.get("op_id") or ""),
+        position=str(reply_fields.get("position") or "") if "op_id" in reply_fields else "",
+        refusal=str(reply_fields.get("refused") or ""),
     )
     now = node.clock.now()
     trace = Trace.current()

@@ -61,7 +61,7 @@ def _in_sandbox(pid: int) -> bool:
 
     A process that is gone counts as sandboxed, because it may have passed on its connection.
     """
-    # A sandbox has its own PID namespace. This test spares the slow walk over the ancestors.
+    # A sandbox has its own PID namespace. This test avoids the slow walk over the ancestors.
     if shares_pid_namespace(pid):
         return False
     try:
@@ -86,13 +86,13 @@ def _is_sandbox(process: psutil.Process) -> bool:
 
 def may_act_as(pid: int, turn_id: str, *, runs_model: bool) -> bool:
     """Whether the process may name this running turn as its own. A person may name any."""
-    if own := turn_of(pid):
-        return own == turn_id
+    if process_turn := turn_of(pid):
+        return process_turn == turn_id
     # The process is not known to belong to any turn. If the node knows all processes of the named
     # turn, one that another turn has started may not name it. The node does not know those that a
     # Python handler starts.
-    known = runs_model or has_process(turn_id)
-    return not (known and started_by_turn(pid, turn_running=False))
+    knows_all_processes = runs_model or has_process(turn_id)
+    return not (knows_all_processes and started_by_turn(pid, turn_running=False))
 
 
 def started_by_turn(pid: int, *, turn_running: bool) -> bool:

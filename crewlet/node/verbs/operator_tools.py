@@ -83,16 +83,19 @@ class OperatorTools:
         acts: bool = False,
     ) -> None:
         offered = sorted((operations or {}).items())
-        self._own = {
+        self._verb_tools = {
             verb: _tool(verb, one) for verb, one in offered if one.tool or (acts and verb in ACTS)
         }
-        self._more = more
+        self._other_tools = more
         self._verbs = verbs
         self._caller = caller
         self._explain = explain
 
     async def tools(self) -> Sequence[Tool]:
-        return (*self._own.values(), *(await self._more.tools() if self._more else ()))
+        return (
+            *self._verb_tools.values(),
+            *(await self._other_tools.tools() if self._other_tools else ()),
+        )
 
     async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         tools = await self.tools()
@@ -100,9 +103,9 @@ class OperatorTools:
         if tool is None:
             known = ", ".join(tool.name for tool in tools)
             return ToolResult(f"there is no tool {name[:64]!r}; there are: {known}", failed=True)
-        verb = next((verb for verb, own in self._own.items() if own is tool), "")
-        if self._more is not None and not verb:
-            return await self._more.call(name, arguments)
+        verb = next((verb for verb, own in self._verb_tools.items() if own is tool), "")
+        if self._other_tools is not None and not verb:
+            return await self._other_tools.call(name, arguments)
         if unknown := sorted(set(arguments) - set(tool.parameters["properties"])):
             return ToolResult(f"{name} has no argument {unknown[0][:64]!r}", failed=True)
         if verb == "send":  # an agent must not take it for the person's own words
@@ -141,18 +144,18 @@ class _DomainTools:
     ) -> None:
         self._node = node
         self._caller = caller
-        self._of_turn = of_turn
+        self._is_from_turn = of_turn
         self._writes = writes
 
     async def tools(self) -> Sequence[Tool]:
-        offered = await AssistantTools(self._node.domains, "", of_turn=self._of_turn).tools()
+        offered = await AssistantTools(self._node.domains, "", of_turn=self._is_from_turn).tools()
         return [tool for tool in offered if self._writes or not tool.writes]
 
     async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         node = self._node
         caller = await self._caller()
         by = author_of(node.company, caller)
-        tools = AssistantTools(node.domains, caller.user, of_turn=self._of_turn, by=by)
+        tools = AssistantTools(node.domains, caller.user, of_turn=self._is_from_turn, by=by)
         writes = any(tool.name == name and tool.writes for tool in await self.tools())
         outcome = "failed"
         reply = None

@@ -43,11 +43,11 @@ VERBS: Final = Verbs[NodeParts]()
     row=SecretRow,
 )
 async def ls(node: NodeParts, args: Nothing, caller: Caller) -> Rows:
-    own = env_file.inherited()
+    inherited = env_file.inherited()
     values = node.current.variables()
     for name, seats in (await asyncio.to_thread(_keys_of, node.company, values)).items():
         stored: Literal[".env", "unset"] = ".env" if values.get(name) else "unset"
-        yield SecretRow(name, "environment" if name in own else stored, seats)
+        yield SecretRow(name, "environment" if name in inherited else stored, seats)
 
 
 @VERBS.add(

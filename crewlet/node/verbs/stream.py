@@ -1,4 +1,4 @@
-"""Verbs that show a turn's words as they come. A row of None says only that the node is alive."""
+"""Verbs that stream the text of a turn as it is written. A row of None is a keep-alive."""
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

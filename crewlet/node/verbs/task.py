@@ -18,7 +18,7 @@ from crewlet.node.tasks.service import NoOwner
 from crewlet.node.tasks.signals import NoOpenTask
 
 SIGNAL_BODY_BYTES: Final = 7 * MAX_SIGNAL_BYTES
-"""A sender may escape each byte of the value, which makes six of it."""
+"""The largest request for a signal. JSON may escape each byte of the value as six bytes."""
 
 CANCEL_S: Final = 8.0
 """How long a cancel or a retry waits for the seat's owner. Shorter than one try of a client."""

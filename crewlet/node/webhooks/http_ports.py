@@ -88,9 +88,10 @@ class DashboardPort:
         return f"{self.url}/#code={code}"
 
     async def open(self, app: Application, data: Path | None = None) -> None:
-        """Open the port, and keep it in the `data` folder: a browser's drafts belong to it.
+        """Open the port, and save its number in the `data` folder for the next start.
 
-        Raises NodeRefused if a port that the settings name is taken.
+        A browser keeps unsent drafts per origin, so another port would hide them. Raises
+        NodeRefused if a port that the settings name is taken.
         """
         host, port = self.settings.host, self.settings.port
         file = data and data / PORT_FILE

@@ -165,8 +165,8 @@ class WebhookEdge:
         delivery = headers.get(DELIVERY)
         if delivery is None:  # the caller has not decoded the body
             delivery = sources.delivery_key(vendor, headers, body)
-        kept = sources.published(vendor, body)
-        raw = RawWebhook.of(vendor, delivery, _kept(vendor, headers), kept)
+        stored_body = sources.published(vendor, body)
+        raw = RawWebhook.of(vendor, delivery, _headers_to_store(vendor, headers), stored_body)
         event = Event.new(
             types.RAW_WEBHOOK,
             id=derived_id(vendor, delivery) if delivery else new_id(),
@@ -182,8 +182,8 @@ class WebhookEdge:
 
         if direct is None:
             return event, not (await enqueue(0.0)).duplicate
-        reading = ParsedDelivery(event, raw, sources.parse(vendor, raw.headers, kept))
-        return event, await direct.accept(reading, enqueue)
+        parsed = ParsedDelivery(event, raw, sources.parse(vendor, raw.headers, stored_body))
+        return event, await direct.accept(parsed, enqueue)
 
     def _is_agent(self, contact: str) -> Callable[[str], bool]:
         """Return a test of whether a chat account is an agent's. `contact` is the kind of id."""
@@ -236,7 +236,7 @@ def check_storage(trouble: Trouble | None) -> None:
         raise StorageFull(f"the message was not stored, because {trouble}")
 
 
-def _kept(vendor: str, headers: Mapping[str, str]) -> dict[str, str]:
+def _headers_to_store(vendor: str, headers: Mapping[str, str]) -> dict[str, str]:
     """Return the headers that parsing needs. Signatures, tokens and cookies are never stored."""
     lower = {key.lower(): value for key, value in headers.items()}
     return {key: lower[key] for key in sources.kept_headers(vendor) if key in lower}

@@ -8,8 +8,8 @@ import msgspec
 
 from crewlet.storage.event_store.schema import uncompressed
 
-STEP_ROWS: Final = 1000
-STEP_BYTES: Final = 4 * 2**20
+PAGE_ROWS: Final = 1000
+PAGE_BYTES: Final = 4 * 2**20
 
 # If a turn began on an earlier day, only its rows in `spend` have its item.
 _EVENTS: Final = """
@@ -62,14 +62,14 @@ def added(
     """Return the next events of these types and times; None if `after` is not of this file."""
     if last_row(db, after.no) != after:
         return None
-    last = last_row(db, after.no + STEP_ROWS)
+    last = last_row(db, after.no + PAGE_ROWS)
     events = []
     size = 0
     values = {"after": after.no, "last": last.no, "since": span.start, "until": span.stop}
     rows: Any = db.execute(_EVENTS, values | {"types": msgspec.json.encode(types).decode()})
     for no, id, at, type, seat, item, stored in rows:
         events.append(NewEvent(at, type, seat, item, uncompressed(stored)))
-        if (size := size + len(events[-1].body)) >= STEP_BYTES:
+        if (size := size + len(events[-1].body)) >= PAGE_BYTES:
             rows.close(force=True)
             return AddedPage(events, Cursor(no, id), more=True)
     return AddedPage(events, last, more=last_row(db) != last)

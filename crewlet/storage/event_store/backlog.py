@@ -56,7 +56,7 @@ class Backlog:
         self._events: deque[tuple[Event, bytes]] = deque()
         self._jobs: deque[tuple[Callable[[], Any], Future[Any]]] = deque()
         # Each counter has one thread that changes it, so `add` needs no lock.
-        self._added = self._added_bytes = self._done = self._done_bytes = 0
+        self._added = self._added_bytes = self._written = self._written_bytes = 0
         self._work = threading.Event()  # set while events or jobs wait
         self._hurry = threading.Event()  # set by a job, which ends the wait for more events
         self._thread: threading.Thread | None = None
@@ -64,19 +64,19 @@ class Backlog:
 
     @property
     def waiting(self) -> int:
-        return self._added - self._done
+        return self._added - self._written
 
-    def start(self, first: Callable[[], None], *, thread: bool) -> None:
-        """Run `first` before any event is written."""
+    def start(self, setup: Callable[[], None], *, thread: bool) -> None:
+        """Run `setup` before any event is written."""
         if not thread:
-            self._guarded(first)
+            self._run_logged(setup)
             return
-        self._thread = threading.Thread(None, self._run, "record-writer", (first,), daemon=True)
+        self._thread = threading.Thread(None, self._run, "record-writer", (setup,), daemon=True)
         self._thread.start()
 
     def add(self, event: Event, body: bytes) -> None:
         """Queue an event, or drop it if the queue is full."""
-        waiting_bytes = self._added_bytes - self._done_bytes + len(body)
+        waiting_bytes = self._added_bytes - self._written_bytes + len(body)
         if self.waiting >= MAX_EVENTS or waiting_bytes > MAX_BYTES:
             at = micros(event.timestamp)
             self._gaps.lost(at, at, TOO_FAST, dropped=1)
@@ -86,7 +86,7 @@ class Backlog:
         self._events.append((event, body))
         if self._thread is None:
             if self.waiting >= INLINE_BATCH or waiting_bytes > MAX_BYTES // 2:
-                self._turn()
+                self._flush()
         elif not self._work.is_set():
             self._work.set()
 
@@ -95,7 +95,7 @@ class Backlog:
         future: Future[T] = Future()
         self._jobs.append((job, future))
         if self._thread is None:
-            self._turn()
+            self._flush()
         else:
             self._hurry.set()
             self._work.set()
@@ -105,8 +105,8 @@ class Backlog:
         """Let the thread exit after the current jobs. Call it from a job."""
         self._ended = True
 
-    def _run(self, first: Callable[[], None]) -> None:
-        self._guarded(first)
+    def _run(self, setup: Callable[[], None]) -> None:
+        self._run_logged(setup)
         taken_at = time.monotonic()
         while not self._ended:
             busy = self._work.wait(RETRY_S)
@@ -115,11 +115,11 @@ class Backlog:
             taken_at = time.monotonic()
             self._work.clear()
             self._hurry.clear()
-            self._turn()
+            self._flush()
             if not busy:
-                self._guarded(self._writer.tidy)
+                self._run_logged(self._writer.tidy)
 
-    def _turn(self) -> None:
+    def _flush(self) -> None:
         """Write the events that wait now, and then run the jobs that wait."""
         jobs = [self._jobs.popleft() for _ in range(len(self._jobs))]
         left = len(self._events)
@@ -138,14 +138,14 @@ class Backlog:
         def write() -> None:
             self._writer.record([entry for one in batch if (entry := entry_of(*one))])
 
-        if not self._guarded(write):
+        if not self._run_logged(write):
             times = [micros(event.timestamp) for event, _ in batch]
             self._gaps.lost(min(times), max(times), "the writer failed", dropped=len(batch))
-        self._done += len(batch)
-        self._done_bytes += sum(len(body) for _, body in batch)
+        self._written += len(batch)
+        self._written_bytes += sum(len(body) for _, body in batch)
 
     @staticmethod
-    def _guarded(work: Callable[[], None]) -> bool:
+    def _run_logged(work: Callable[[], None]) -> bool:
         """Run `work`, and log its error. Return whether it succeeded."""
         try:
             work()

@@ -25,14 +25,14 @@ from crewlet.storage.event_store.conditions import LATEST, conditions_of, span_o
 from crewlet.storage.event_store.rows import ConversationSubtotal, Filter, Key
 from crewlet.storage.event_store.schema import uncompressed
 
-LONG_TURNS: Final = 100
-"""The sums of a conversation with so many turns are kept between reads."""
+MIN_CACHED_TURNS: Final = 100
+"""The sums of a conversation with at least this many turns are cached between reads."""
 
-KEPT_TURNS: Final = 200_000
+MAX_CACHED_TURNS: Final = 200_000
 """The most turns that all kept sums may have together. Their ids take about 30 MB."""
 
 ROWS_PER_LOOKUP: Final = 5
-"""Looking up one turn costs about as much as passing so many rows."""
+"""Looking up one turn in the index costs about as much as scanning this many rows."""
 
 _SPENT: Final = (types.AGENT_PHASE_COMPLETED, types.AUXILIARY_SPEND)
 _AMONG: Final = "IN (SELECT value FROM json_each(:among))"
@@ -44,8 +44,8 @@ _BODY_IF_RESUMED: Final = """(SELECT json FROM body WHERE body.no = event.no AND
 
 _COUNTED: Final = f"""{_NEW} AND at >= :floor AND turn IS NOT NULL
 AND (type IN {_SPENT} OR (failed AND type = '{types.AGENT_TURN_COMPLETED}'))"""
-_OF_ROWS: Final = f"SELECT turn, no, at, type FROM event NOT INDEXED WHERE {_COUNTED}"
-_OF_TURNS: Final = (
+_SCAN_NEW_ROWS: Final = f"SELECT turn, no, at, type FROM event NOT INDEXED WHERE {_COUNTED}"
+_LOOK_UP_TURNS: Final = (
     f"SELECT turn, no, at, type FROM event INDEXED BY by_turn WHERE turn {_AMONG} AND {_COUNTED}"
 )
 
@@ -60,16 +60,16 @@ class _Fields(Struct):
 _FIELDS: Final = msgspec.json.Decoder(_Fields)
 
 
-class Others(Struct, frozen=True):
+class FailuresAndSpend(Struct, frozen=True):
     """The failures and the spend of some turns. `first` is the time of the earliest."""
 
     failed: int = 0
     spend: Spend = Spend()
     first: int = LATEST
 
-    def __add__(self, other: Others) -> Others:
+    def __add__(self, other: FailuresAndSpend) -> FailuresAndSpend:
         spend = total([self.spend, other.spend])
-        return Others(self.failed + other.failed, spend, min(self.first, other.first))
+        return FailuresAndSpend(self.failed + other.failed, spend, min(self.first, other.first))
 
 
 class ConversationSums:
@@ -94,12 +94,12 @@ class ConversationSums:
         self._counted: dict[int, Cursor] = {}  # the heads at the last `finish`
         self._turns: set[str] = set()
         self._new: set[str] = set()  # the turns that were found since
-        self._begun: set[str] = set()  # the turns that have a start which is no resumption
+        self._first_runs: set[str] = set()  # the turns that have a start which is no resumption
         self._seats: set[str] = set()
         self._first_start = LATEST
         self._last = (-LATEST, "", "")  # the time, the id and the turn of the latest start
         self._item = ""
-        self._others = Others()
+        self._totals = FailuresAndSpend()
 
     def __len__(self) -> int:
         return len(self._turns) + len(self._new)
@@ -108,7 +108,7 @@ class ConversationSums:
         """Let the period begin later. Return False if that would change what is counted."""
         since, _ = span_of(wanted, None, floor)
         fits = (
-            self._since <= since <= self._first_start and self._floor <= floor <= self._others.first
+            self._since <= since <= self._first_start and self._floor <= floor <= self._totals.first
         )
         self._since, self._floor = since, floor
         return fits
@@ -125,7 +125,7 @@ class ConversationSums:
             if turn not in self._turns:
                 self._new.add(turn)
             if body is None or not _fields_of(body).resumed:
-                self._begun.add(turn)
+                self._first_runs.add(turn)
             self._seats.add(seat)
             self._first_start = min(self._first_start, at)
             self._last = max(self._last, (at, id, turn))
@@ -133,21 +133,26 @@ class ConversationSums:
         self.heads[day] = last
         return True
 
-    def others_in(self, db: apsw.Connection, day: int) -> list[Others]:
-        """Return what a day adds: all its rows of the new turns, and its new rows of the others."""
+    def others_in(self, db: apsw.Connection, day: int) -> list[FailuresAndSpend]:
+        """Return the failures and spend in a day's file that are not counted yet.
+
+        Those are all rows of the newly found turns, and the new rows of the turns known before.
+        """
         after, last = self._counted.get(day, Cursor()).no, self.heads[day].no
         parts = self._read(db, self._new, 0, last), self._read(db, self._turns, after, last)
         return [part for part in parts if part]
 
-    def _read(self, db: apsw.Connection, turns: set[str], after: int, last: int) -> Others | None:
+    def _read(
+        self, db: apsw.Connection, turns: set[str], after: int, last: int
+    ) -> FailuresAndSpend | None:
         if not turns or after == last:
             return None
         values = {"floor": self._floor, "after": after, "last": last}
         rows: Any
         if last - after < ROWS_PER_LOOKUP * len(turns):
-            rows = db.execute(_OF_ROWS, values)
+            rows = db.execute(_SCAN_NEW_ROWS, values)
         else:
-            rows = db.execute(_OF_TURNS, values | {"among": _json(turns)})
+            rows = db.execute(_LOOK_UP_TURNS, values | {"among": _json(turns)})
         if not (rows := [row for row in rows if row[0] in turns]):
             return None
         spent = [no for _, no, _, type in rows if type in _SPENT]
@@ -155,11 +160,11 @@ class ConversationSums:
             f"SELECT json FROM body WHERE no {_AMONG}", {"among": _json(spent)}
         )
         spend = total(_fields_of(body).spend for (body,) in bodies)
-        return Others(len(rows) - len(spent), spend, min(at for _, _, at, _ in rows))
+        return FailuresAndSpend(len(rows) - len(spent), spend, min(at for _, _, at, _ in rows))
 
-    def finish(self, others: Iterable[Others]) -> ConversationSubtotal | None:
+    def finish(self, others: Iterable[FailuresAndSpend]) -> ConversationSubtotal | None:
         """Return the sums, or None if no turn has started in the period."""
-        self._others = sum(others, self._others)
+        self._totals = sum(others, self._totals)
         self._counted = dict(self.heads)
         self._turns |= self._new
         self._new.clear()
@@ -169,13 +174,13 @@ class ConversationSums:
         return ConversationSubtotal(
             key=self.key.conversation,
             seats=tuple(sorted(self._seats)),
-            turns=len(self._begun),
-            failed=self._others.failed,
+            turns=len(self._first_runs),
+            failed=self._totals.failed,
             first=self._first_start,
             last=Key(at, id),
             last_turn=turn,
             work_item=self._item,
-            spend=self._others.spend,
+            spend=self._totals.spend,
         )
 
 
@@ -197,11 +202,11 @@ class KeptSums:
         )
 
     def keep(self, sums: ConversationSums) -> None:
-        if not LONG_TURNS <= len(sums) <= KEPT_TURNS:
+        if not MIN_CACHED_TURNS <= len(sums) <= MAX_CACHED_TURNS:
             return
         with self._lock:
             self._kept[sums.key] = sums
-            while sum(map(len, self._kept.values())) > KEPT_TURNS:
+            while sum(map(len, self._kept.values())) > MAX_CACHED_TURNS:
                 del self._kept[next(iter(self._kept))]
 
 

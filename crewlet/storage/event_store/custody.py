@@ -83,8 +83,8 @@ class CustodyReader:
         self._clock = clock
         self._mailbox = topics.custody()
         self._attachment: Attachment | None = None
-        self._held: frozenset[int] = frozenset()
-        self._looked_at = clock.monotonic()
+        self._in_flight_at_check: frozenset[int] = frozenset()
+        self._overdue_checked_at = clock.monotonic()
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
@@ -112,7 +112,7 @@ class CustodyReader:
             raise
         for delivery in deliveries:
             await self._take(delivery)
-        if self._clock.monotonic() - self._looked_at >= OVERDUE_S:
+        if self._clock.monotonic() - self._overdue_checked_at >= OVERDUE_S:
             await self._requeue_overdue()
 
     async def _take(self, delivery: Delivery) -> None:
@@ -124,14 +124,14 @@ class CustodyReader:
         await self._broker.settle([(delivery, Done())])
 
     async def _requeue_overdue(self) -> None:
-        """Requeue the batches that were already in flight at the previous look.
+        """Requeue the batches that were already in flight at the previous check.
 
         Their node may be dead, and the broker would deliver them again only after 30 minutes.
         """
         held = await self._broker.outstanding(self._mailbox)
-        overdue = held & self._held
-        self._held = held
-        self._looked_at = self._clock.monotonic()
+        overdue = held & self._in_flight_at_check
+        self._in_flight_at_check = held
+        self._overdue_checked_at = self._clock.monotonic()
         if overdue:
             await self._broker.reclaim(self._mailbox, only=overdue)
 

@@ -25,14 +25,14 @@ UNION SELECT no FROM mention WHERE name IN (SELECT value FROM json_each(:names))
 
 _STARTED: Final = types.AGENT_TURN_STARTED
 
-_STARTS: Final = """
+_TURN_STARTS: Final = """
 SELECT json FROM event JOIN body USING (no) WHERE conversation = :conversation AND +type = :started
 UNION ALL SELECT json FROM mention CROSS JOIN event USING (no) JOIN body USING (no)
   WHERE name = :name AND +type = :started
 """
 """The starts of the conversation's turns, and those that name it as a root."""
 
-_QUESTIONS: Final = """
+_QUESTIONS_OF_TURNS: Final = """
 SELECT json FROM event JOIN body USING (no)
 WHERE turn IN (SELECT value FROM json_each(?)) AND +type = ?
 """
@@ -43,7 +43,7 @@ _OUTSIDE_TURNS: Final = (
 )
 """Event types that name no conversation or turn."""
 
-_OF_LESSONS: Final = [
+_LESSON_EVENTS: Final = [
     body.TYPE
     for body in (
         *(bodies.LessonChanged, bodies.CounterpartyProfileUpdated, bodies.SkillRefined),
@@ -57,8 +57,11 @@ _MENTIONS: Final = """
 CREATE TABLE IF NOT EXISTS mention (name INTEGER, no INTEGER, PRIMARY KEY (name, no)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS mentions_read (one INTEGER PRIMARY KEY, no INTEGER);
 """
-"""`mention` lists an event under the names that no column has. It is filled apart from the inserts,
-which it would slow: `mentions_read` says how far."""
+"""`mention` indexes an event under the names for which `event` has no column, such as its root.
+
+It is filled later than the inserts, which it would slow down. `mentions_read` has the number of the
+last event that was indexed.
+"""
 
 _UNLISTED: Final = """
 SELECT no, json FROM event NOT INDEXED CROSS JOIN body USING (no)
@@ -78,9 +81,9 @@ def list_mentions(db: apsw.Connection) -> bool:
     last = db.execute("SELECT max(no) FROM event").get or 0
     if (through := min(last, after + LISTED_AT_ONCE)) <= after:
         return False
-    wanted = {"after": after, "through": through, "started": _STARTED, "tracker": TRACKER}
-    wanted |= {"delivery": types.INBOUND_DELIVERY, "outside": _json(_OUTSIDE_TURNS)}
-    found = db.execute(_UNLISTED, wanted | {"of_lessons": _json(_OF_LESSONS)}).fetchall()
+    parameters = {"after": after, "through": through, "started": _STARTED, "tracker": TRACKER}
+    parameters |= {"delivery": types.INBOUND_DELIVERY, "outside": _json(_OUTSIDE_TURNS)}
+    found = db.execute(_UNLISTED, parameters | {"of_lessons": _json(_LESSON_EVENTS)}).fetchall()
     rows = [
         (number_of(name), no)
         for no, body in found
@@ -98,7 +101,7 @@ def list_mentions(db: apsw.Connection) -> bool:
 def _names_without_column(event: Mentions) -> list[str]:
     if event.type == _STARTED:
         return [event.root.partition("/")[2]]
-    if event.type in _OF_LESSONS:
+    if event.type in _LESSON_EVENTS:
         return [lesson_part(id).id for id in event.lesson_ids]
     return event.names
 
@@ -118,9 +121,9 @@ def erase_day(db: apsw.Connection, scope: Scope) -> int:
     while list_mentions(db):
         pass
     name = {"conversation": scope.conversation, "name": number_of(scope.conversation)}
-    _follow(db, scope, _STARTS, name | {"started": _STARTED})
-    _follow(db, scope, _QUESTIONS, (_json(scope.turns), types.A2A_CHANNEL_OPENED))
-    wanted = {
+    _add_to_scope(db, scope, _TURN_STARTS, name | {"started": _STARTED})
+    _add_to_scope(db, scope, _QUESTIONS_OF_TURNS, (_json(scope.turns), types.A2A_CHANNEL_OPENED))
+    parameters = {
         "conversation": scope.conversation,
         "turns": _json(scope.turns),
         "ids": _json([id[:8] for id in scope.messages]),  # as indexed
@@ -129,7 +132,7 @@ def erase_day(db: apsw.Connection, scope: Scope) -> int:
     count = 0
     has_any = False
     with db:
-        for (no,) in db.execute(_CANDIDATES, wanted).fetchall():
+        for (no,) in db.execute(_CANDIDATES, parameters).fetchall():
             body = uncompressed(db.execute("SELECT json FROM body WHERE no = ?", (no,)).get)
             if (event := mentions_in(body)) is None or not scope.covers(event):
                 continue
@@ -147,7 +150,7 @@ def erase_day(db: apsw.Connection, scope: Scope) -> int:
     return count
 
 
-def _follow(db: apsw.Connection, scope: Scope, sql: str, values: Any) -> None:
+def _add_to_scope(db: apsw.Connection, scope: Scope, sql: str, values: Any) -> None:
     for (body,) in db.execute(sql, values).fetchall():
         assert isinstance(body, bytes)
         if (event := mentions_in(uncompressed(body))) is not None:

@@ -1,6 +1,7 @@
 """Tracks the periods for which a node's event store lacks events, as after a crash.
 
-It also knows from when they must be copied again from the broker. A file keeps both over restarts.
+A refill copies the missing events from the broker. This also tracks from which time a refill is
+needed. A file keeps both across restarts.
 """
 
 import contextlib
@@ -37,8 +38,8 @@ class Gaps:
         self._path = path
         self._lock = threading.RLock()
         # From when a refill is asked for, and from when one is running. None if there is none.
-        self._due: int | None = None
-        self._refilling: int | None = None
+        self._refill_due_from: int | None = None
+        self._refilling_from: int | None = None
         self._saved: _GapsFile | None = None
 
     def note(self, since: int, until: int, reason: str, *, dropped: int = 0) -> None:
@@ -71,23 +72,23 @@ class Gaps:
     def refill_from(self, since: int) -> None:
         """Ask for the events since this time to be copied from the broker."""
         with self._lock:
-            was_due = self._due is not None
-            self._due = _earlier(self._due, since)
+            was_due = self._refill_due_from is not None
+            self._refill_due_from = _earlier(self._refill_due_from, since)
         if not was_due:
             self.on_refill_due()
 
     def begin_refill(self) -> int | None:
         """Return the time to refill from, or None if none is due. It is due until `end_refill`."""
         with self._lock:
-            self._refilling = _earlier(self._refilling, self._due)
-            self._due = None
-            return self._refilling
+            self._refilling_from = _earlier(self._refilling_from, self._refill_due_from)
+            self._refill_due_from = None
+            return self._refilling_from
 
     def end_refill(self) -> None:
         """Mark the gaps as refilled, unless another refill has become due meanwhile."""
         with self._lock:
-            self._refilling = None
-            if self._due is None:
+            self._refilling_from = None
+            if self._refill_due_from is None:
                 self.all = tuple(
                     replace(gap, refill="done") if gap.refill == "due" else gap for gap in self.all
                 )
@@ -117,7 +118,9 @@ class Gaps:
     def save(self, *, running: bool = True) -> None:
         """Write the file if it is out of date. After a failure, the next call tries again."""
         with self._lock:
-            state = _GapsFile(running, _earlier(self._due, self._refilling), self.all)
+            state = _GapsFile(
+                running, _earlier(self._refill_due_from, self._refilling_from), self.all
+            )
         if self._path is None or state == self._saved:
             return
         with contextlib.suppress(OSError):

@@ -33,11 +33,13 @@ def insert(db: apsw.Connection, entries: Sequence[Entry], item_of: Callable[[str
         first = 1 + db.execute("SELECT coalesce(max(no), 0) FROM event").get
         new = dict(enumerate(entries, first))
         before = db.total_changes()
-        _rows(db, "OR IGNORE INTO event", [(no, *columns_of(one)) for no, one in new.items()])
+        _insert_rows(
+            db, "OR IGNORE INTO event", [(no, *columns_of(one)) for no, one in new.items()]
+        )
         if db.total_changes() - before != len(new):
             kept = db.execute("SELECT no FROM event WHERE no >= ?", (first,)).fetchall()
             new = {no: new[no] for (no,) in kept}  # type: ignore[index,misc]
-        _rows(db, "INTO body", [(no, one.body) for no, one in new.items()])
+        _insert_rows(db, "INTO body", [(no, one.body) for no, one in new.items()])
         _add_to_sums(db, list(new.values()), item_of)
     return len(new)
 
@@ -48,8 +50,10 @@ def _add_to_sums(db: apsw.Connection, new: Sequence[Entry], item_of: Callable[[s
             (one.at - one.at % unit, one.row.type, one.row.category, int(one.row.failed))
             for one in new
         )
-        _rows(db, f"INTO {table}", [(*key, count) for key, count in tally.items()], _ADD_TALLY)
-    _rows(db, "OR IGNORE INTO origin", [(node,) for node in {one.row.node for one in new}])
+        _insert_rows(
+            db, f"INTO {table}", [(*key, count) for key, count in tally.items()], _ADD_TALLY
+        )
+    _insert_rows(db, "OR IGNORE INTO origin", [(node,) for node in {one.row.node for one in new}])
     spend = [
         (
             *(one.at, one.row.seat, model, item_of(one.row.turn_id)),
@@ -59,16 +63,18 @@ def _add_to_sums(db: apsw.Connection, new: Sequence[Entry], item_of: Callable[[s
         for one in new
         for model, used in one.spend
     ]
-    _rows(db, "INTO spend", spend)
-    _rows(db, "INTO day_spend", [row[1:] for row in spend], _ADD_SPEND)
+    _insert_rows(db, "INTO spend", spend)
+    _insert_rows(db, "INTO day_spend", [row[1:] for row in spend], _ADD_SPEND)
 
 
-def _rows(db: apsw.Connection, into: str, rows: Sequence[tuple[Any, ...]], then: str = "") -> None:
+def _insert_rows(
+    db: apsw.Connection, into: str, rows: Sequence[tuple[Any, ...]], suffix: str = ""
+) -> None:
     """Run `INSERT {into} VALUES ... {then}` for all rows, in statements of the sizes in _SIZES."""
     done = 0
     for size in _SIZES:
         while len(rows) - done >= size:
             placeholders = ",".join([f"({','.join('?' * len(rows[0]))})"] * size)
             values = tuple(chain.from_iterable(rows[done : done + size]))
-            db.execute(f"INSERT {into} VALUES {placeholders} {then}", values)
+            db.execute(f"INSERT {into} VALUES {placeholders} {suffix}", values)
             done += size

@@ -48,11 +48,11 @@ LARGEST_WINDOW: Final = 32_000
 
 MAX_TURN_EVENTS: Final = 50_000
 SHORTEST_PREFIX: Final = 6
-MATCHES: Final = 5
+MAX_PREFIX_MATCHES: Final = 5
 """The most ids of one kind that a search by prefix returns."""
 
-STEPS: Final = 200_000
-"""SQLite instructions between two looks at the time budget."""
+DEADLINE_CHECK_STEPS: Final = 200_000
+"""How many SQLite instructions run between two checks of the time budget."""
 
 _WITH_BODY: Final = f"{COLUMNS}, (SELECT json FROM body WHERE body.no = event.no)"
 _AMONG: Final = "IN (SELECT value FROM json_each(:among))"
@@ -83,11 +83,11 @@ class Reader:
     def __init__(
         self,
         days: DayFiles,
-        late: Callable[[], bool],
+        is_time_up: Callable[[], bool],
         report: Callable[[int, BaseException], None],
     ) -> None:
         self._days = days
-        self._late = late
+        self._is_time_up = is_time_up
         self._report = report
 
     def page(
@@ -101,14 +101,14 @@ class Reader:
         where = conditions_of(wanted)
         rows = list[EventRow]()
         low, high = span_of(wanted, before, floor)
-        days = self._between(low, high.microseconds)[::-1]
+        days = self._days_between(low, high.microseconds)[::-1]
         for day in days:
-            stop = self._on(day, lambda db: self._scan(db, where, low, high, limit, rows))
+            stop = self._read_day(day, lambda db: self._scan(db, where, low, high, limit, rows))
             if len(rows) > limit:
                 return rows[:limit], rows[limit - 1].key
             if stop is not None:
                 return rows, stop
-            if day != days[-1] and Key(day * DAY, "") < high and self._late():
+            if day != days[-1] and Key(day * DAY, "") < high and self._is_time_up():
                 return rows, Key(day * DAY, "")
         return rows, None
 
@@ -151,7 +151,7 @@ class Reader:
                 return None
             high = Key(edge, "")
             window = min(4 * window, LARGEST_WINDOW)
-            if self._late():
+            if self._is_time_up():
                 return high
 
     def event(self, id: str, floor: int) -> StoredEvent | None:
@@ -159,7 +159,7 @@ class Reader:
             f"SELECT {_WITH_BODY} FROM event INDEXED BY by_id WHERE substr(id, 1, 8) = "
             "substr(:id, 1, 8) AND id = :id AND at >= :floor ORDER BY at DESC LIMIT 1"
         )
-        for day in self._between(floor)[::-1]:
+        for day in self._days_between(floor)[::-1]:
             if found := self._select(day, sql, {"id": id, "floor": floor}, read_event):
                 return found[0]
         return None
@@ -168,23 +168,23 @@ class Reader:
         """Return the turn ids and the event ids that begin with `start`."""
         if len(start := start.removeprefix("turn-")) < SHORTEST_PREFIX:
             return (), ()
-        of_turns = (
+        turns_sql = (
             "SELECT DISTINCT turn FROM event INDEXED BY by_turn WHERE turn IS NOT NULL AND "
             "turn BETWEEN 'turn-' || :id AND 'turn-' || :id || '~'"
         )
-        of_events = (
+        events_sql = (
             "SELECT id FROM event INDEXED BY by_id WHERE substr(id, 1, 8) BETWEEN "
             "substr(:id, 1, 8) AND substr(:id || '~', 1, 8) AND id BETWEEN :id AND :id || '~'"
         )
 
         def ids(select: str) -> tuple[str, ...]:
-            sql = f"{select} AND at >= :floor LIMIT {MATCHES}"
+            sql = f"{select} AND at >= :floor LIMIT {MAX_PREFIX_MATCHES}"
             values = {"id": start, "floor": floor}
-            days = self._between(floor)[::-1]
+            days = self._days_between(floor)[::-1]
             found = (id for day in days for (id,) in self._select(day, sql, values, tuple))
-            return tuple(dict.fromkeys(found))[:MATCHES]
+            return tuple(dict.fromkeys(found))[:MAX_PREFIX_MATCHES]
 
-        return ids(of_turns), ids(of_events)
+        return ids(turns_sql), ids(events_sql)
 
     def bodies(self, keys: Sequence[Key]) -> list[StoredEvent]:
         """Return the events at these keys with their payloads. Unknown keys are left out."""
@@ -197,7 +197,7 @@ class Reader:
             by_day.setdefault(key.microseconds // DAY, []).append(key)
         found = {
             event.row.key: event
-            for day in self._between(-LATEST)
+            for day in self._days_between(-LATEST)
             if day in by_day
             for event in self._select(day, sql, {"among": _json(by_day[day])}, read_event)
         }
@@ -211,7 +211,9 @@ class Reader:
         sql = "SELECT at, id, no FROM event INDEXED BY by_trace WHERE trace = :id AND at >= :floor"
         values = {"id": packed(id) or "", "floor": floor}
         keys = sorted(
-            key for day in self._between(floor) for key in self._select(day, sql, values, tuple)
+            key
+            for day in self._days_between(floor)
+            for key in self._select(day, sql, values, tuple)
         )
         left_out = max(0, len(keys) - limit)
         head = (limit + 1) // 2
@@ -249,7 +251,7 @@ class Reader:
                 return complete[:limit], complete[limit - 1]
             if stop is None or edge is None:
                 return complete, None
-            if edge < high and self._late():
+            if edge < high and self._is_time_up():
                 return complete, edge
             cursor = stop
             size = min(4 * size, FIRST_WINDOW)
@@ -269,7 +271,7 @@ class Reader:
         values["among"] = _json([key.id for key in keys])
         first: dict[str, int] = {}
         matching = set()
-        for day in self._between(low):
+        for day in self._days_between(low):
             for turn, start, matches in self._select(day, sql, values, tuple):
                 if start is not None:
                     first.setdefault(turn, start)
@@ -278,27 +280,32 @@ class Reader:
         return keys & {Key(at, turn) for turn, at in first.items() if turn in matching}
 
     def conversation(
-        self, kept: KeptSums, wanted: Filter, floor: int
+        self, cache: KeptSums, wanted: Filter, floor: int
     ) -> ConversationSubtotal | None:
         """Sum the turns of `wanted.conversation` whose starts meet the filter."""
-        sums, days = kept.take(wanted, floor), self._between(floor)
+        sums, days = cache.take(wanted, floor), self._days_between(floor)
         try:
-            read = self._add_starts(sums, days)
-            if any(day >= floor // DAY and day not in read for day in sums.heads):
+            readable_days = self._add_starts(sums, days)
+            if any(day >= floor // DAY and day not in readable_days for day in sums.heads):
                 sums = ConversationSums(wanted, floor)  # a day that was counted is gone or replaced
-                read = self._add_starts(sums, days)
-            others = [self._in_time(day, partial(sums.others_in, day=day)) for day in read]
+                readable_days = self._add_starts(sums, days)
+            totals = [
+                self._read_day_in_time(day, partial(sums.others_in, day=day))
+                for day in readable_days
+            ]
         except ReadTooSlow:
-            kept.keep(sums)
+            cache.keep(sums)
             raise
-        share = sums.finish(one for of_day in others for one in of_day or ())
-        if None not in others:  # or a day is missing, and would not be read again
-            kept.keep(sums)
-        return share
+        subtotal = sums.finish(one for of_day in totals for one in of_day or ())
+        if None not in totals:  # the cache would never reread a missing day
+            cache.keep(sums)
+        return subtotal
 
     def _add_starts(self, sums: ConversationSums, days: list[int]) -> list[int]:
         """Return the days that could be read, and have not been replaced."""
-        return [day for day in days if self._in_time(day, partial(sums.add_starts, day=day))]
+        return [
+            day for day in days if self._read_day_in_time(day, partial(sums.add_starts, day=day))
+        ]
 
     def turn_events(self, turn_ids: Sequence[str], floor: int) -> list[StoredEvent]:
         sql = (
@@ -307,7 +314,7 @@ class Reader:
         )
         events: list[StoredEvent] = []
         among = _json(turn_ids)
-        for day in self._between(floor):
+        for day in self._days_between(floor):
             most = MAX_TURN_EVENTS + 1 - len(events)
             values = {"among": among, "floor": floor, "most": most}
             events += self._select(day, sql, values, read_event)
@@ -327,16 +334,16 @@ class Reader:
         low, high = span_of(wanted)
         tallied = where.values.keys() <= {"type", "category", "failed"}
         tallies = [table for table, unit in TALLIES.items() if tallied and step % unit == 0]
-        parts = _parts(low, high.microseconds, tallies, f"event INDEXED BY {where.index}")
+        parts = _split_by_tally(low, high.microseconds, tallies, f"event INDEXED BY {where.index}")
         counts = Counter[int]()
         failures = Counter[int]()
-        for each, table, since, until in parts:
+        for weight, table, since, until in parts:
             sql = (
-                f"SELECT at / :step, sum({each}), sum({each} * failed) FROM {table} WHERE "
+                f"SELECT at / :step, sum({weight}), sum({weight} * failed) FROM {table} WHERE "
                 f"{where.indexed} {where.rest} at >= :since AND at < :until GROUP BY 1"
             )
             values = where.values | {"step": step, "since": since, "until": until}
-            for day in self._between(since, until - 1):
+            for day in self._days_between(since, until - 1):
                 for bucket, count, failed in self._sums(day, sql, values):
                     counts[bucket] += count
                     failures[bucket] += failed
@@ -350,7 +357,7 @@ class Reader:
         """
         values = {"since": since, "until": until}
         tallies: list[Tally] = []
-        for day in self._between(since, until - 1):
+        for day in self._days_between(since, until - 1):
             for sql, type in (
                 (_DELIVERED, types.INBOUND_DELIVERY),
                 (_SKIPPED, types.NOTIFICATION_SKIPPED),
@@ -368,7 +375,7 @@ class Reader:
         """Return the sums of spending in a period. `periods` caches them between reads."""
         period = periods.take(seat, since, until)
         try:
-            while not self._update(period):
+            while not self._update_period(period):
                 period = Period(seat, since, until)
         except ReadTooSlow:
             periods.keep(period)  # the next read continues with the days that are left
@@ -377,16 +384,16 @@ class Reader:
         periods.keep(period)
         return sums
 
-    def _update(self, period: Period) -> bool:
+    def _update_period(self, period: Period) -> bool:
         """Bring the cached sums of `period` up to date.
 
         Return False if a day that they include is gone or was replaced: they must be computed anew.
         """
         changes: dict[int, Change] = {}
         try:
-            for day in sorted({*period.days, *self._between(period.since, period.until - 1)}):
+            for day in sorted({*period.days, *self._days_between(period.since, period.until - 1)}):
                 read = partial(period.change, day=day, generation=self._days.generation(day))
-                if change := self._in_time(day, read):
+                if change := self._read_day_in_time(day, read):
                     changes[day] = change
                 elif day in period.days:
                     return False
@@ -396,19 +403,21 @@ class Reader:
 
     def heads(self) -> dict[int, Cursor]:
         """Return the position of the last row of each day."""
-        return {day: last for day in self._between(0) if (last := self._on(day, last_row))}
+        return {
+            day: last for day in self._days_between(0) if (last := self._read_day(day, last_row))
+        }
 
     def origins(self, day: int) -> list[str]:
         """Return the ids of the nodes whose events this day has."""
         return self._select(day, "SELECT node FROM origin", {}, lambda row: str(row[0]))
 
     def added(self, day: int, after: Cursor, types: Sequence[str], span: range) -> AddedPage | None:
-        page = self._on(day, lambda db: added(db, after, types, span))
+        page = self._read_day(day, lambda db: added(db, after, types, span))
         return AddedPage([], after, more=False) if page is None and not after.no else page
 
     # -- days -------------------------------------------------------------------------
 
-    def _between(self, low: int, high: int = LATEST) -> list[int]:
+    def _days_between(self, low: int, high: int = LATEST) -> list[int]:
         """Return the stored days that overlap the times `low` to `high`, oldest first."""
         try:
             days = self._days.days()
@@ -418,7 +427,7 @@ class Reader:
             ) from None
         return [day for day in days if low <= high and low // DAY <= day <= high // DAY]
 
-    def _on[T](self, day: int, read: Callable[[apsw.Connection], T]) -> T | None:
+    def _read_day[T](self, day: int, read: Callable[[apsw.Connection], T]) -> T | None:
         """Run `read` on a day's file. Return None if the file is missing or cannot be read."""
         try:
             with self._days.reading(day) as db:
@@ -434,27 +443,29 @@ class Reader:
     def _select[T](
         self, day: int, sql: str, values: dict[str, Any], convert: Callable[[Any], T]
     ) -> list[T]:
-        return self._on(day, lambda db: [convert(one) for one in db.execute(sql, values)]) or []
+        return (
+            self._read_day(day, lambda db: [convert(one) for one in db.execute(sql, values)]) or []
+        )
 
     def _sums(self, day: int, sql: str, values: dict[str, Any]) -> list[Any]:
-        return self._in_time(day, lambda db: db.execute(sql, values).fetchall()) or []
+        return self._read_day_in_time(day, lambda db: db.execute(sql, values).fetchall()) or []
 
-    def _in_time[T](self, day: int, read: Callable[[apsw.Connection], T]) -> T | None:
+    def _read_day_in_time[T](self, day: int, read: Callable[[apsw.Connection], T]) -> T | None:
         """Run a read that has no partial answer. Raises ReadTooSlow when the time is up."""
 
         def watched(db: apsw.Connection) -> T:
-            if self._late():
+            if self._is_time_up():
                 raise apsw.InterruptError
-            db.set_progress_handler(self._late, STEPS)
+            db.set_progress_handler(self._is_time_up, DEADLINE_CHECK_STEPS)
             try:
                 return read(db)
             finally:
                 db.set_progress_handler(None)
 
-        return self._on(day, watched)
+        return self._read_day(day, watched)
 
 
-def _parts(
+def _split_by_tally(
     since: int, until: int, tallies: Sequence[str], rows: str
 ) -> list[tuple[str, str, int, int]]:
     """Split a period into parts that are each counted from one table, the coarsest that fits.
@@ -470,8 +481,8 @@ def _parts(
     first = -(-since // unit) * unit
     last = until // unit * unit
     if first >= last:
-        return _parts(since, until, finer, rows)
-    edges = _parts(since, first, finer, rows) + _parts(last, until, finer, rows)
+        return _split_by_tally(since, until, finer, rows)
+    edges = _split_by_tally(since, first, finer, rows) + _split_by_tally(last, until, finer, rows)
     return [("events", tallies[0], first, last), *edges]
 
 

@@ -21,15 +21,18 @@ from crewlet.storage.event_store.schema import MINUTE
 from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.event_store.writer import OVERLAP, RETRY_S
 
-AFTER_TROUBLE_S: Final = 2.0
+REFILL_DELAY_S: Final = 2.0
 BETWEEN_PAGES_S: Final = 0.02
 LONGEST_RETRY_S: Final = 600.0
-BACKDATED: Final = 60 * MINUTE
+MAX_BACKDATING: Final = 60 * MINUTE
 """How much older than its publish an event may be and still be refilled."""
 
-LATE_S: Final = 30.0
-"""A publish may reach its stream after the first refill, for example when an election ends. So a
-second one follows. The longest measured election took 12 s."""
+SECOND_REFILL_S: Final = 30.0
+"""The delay of a second refill after a publish that got no answer.
+
+Such a publish may reach its stream after the first refill, for example when an election ends. The
+longest measured election took 12 s.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -41,14 +44,16 @@ class Refill:
         self._store = store
         self._broker = broker
         self._node_id = node_id
-        self._stamp = msgspec.json.encode(node_id)
+        self._node_id_json = msgspec.json.encode(node_id)
 
     def look_for(self, topic: str, event: Event) -> None:
         """Ask for a refill after a publish without an answer: only the broker knows its result."""
         if matches(topics.EVENTS, topic):
             since = micros(event.timestamp) - OVERLAP
             self._store.gaps.refill_from(since)
-            asyncio.get_running_loop().call_later(LATE_S, self._store.gaps.refill_from, since)
+            asyncio.get_running_loop().call_later(
+                SECOND_REFILL_S, self._store.gaps.refill_from, since
+            )
 
     async def run(self) -> None:
         loop = asyncio.get_running_loop()
@@ -70,12 +75,12 @@ class Refill:
             since = self._store.gaps.begin_refill()
             if since is None:
                 await due.wait()
-                await asyncio.sleep(AFTER_TROUBLE_S)
+                await asyncio.sleep(REFILL_DELAY_S)
             elif await self._refill(since):
                 self._store.gaps.end_refill()
                 await self._store.flush()  # saves that no refill is due
                 waits = backoff.waits()
-                await asyncio.sleep(AFTER_TROUBLE_S)
+                await asyncio.sleep(REFILL_DELAY_S)
             else:
                 await asyncio.sleep(next(waits))
 
@@ -89,7 +94,7 @@ class Refill:
         try:
             async for page in self._broker.retained(topics.EVENTS, moment(since)):
                 try:
-                    if own := self._own(page, since - BACKDATED):
+                    if own := self._own_events(page, since - MAX_BACKDATING):
                         added += await self._store.insert(own, durable=False)
                 except NotCommitted as error:
                     failure = str(error)
@@ -102,11 +107,11 @@ class Refill:
             log.info("record_refilled", events=added, since=moment(since).isoformat())
         return not failure
 
-    def _own(self, page: Sequence[bytes], floor: int) -> list[bytes]:
+    def _own_events(self, page: Sequence[bytes], floor: int) -> list[bytes]:
         """Return the encoded events of a page that this node published, at `floor` or later."""
         own = []
         for body in page:
-            if self._stamp in body:  # spares decoding most events of other nodes
+            if self._node_id_json in body:  # avoids decoding most events of other nodes
                 with contextlib.suppress(CorruptEvent):
                     wire = read_wire(body)
                     if wire.node == self._node_id and micros(at(wire)) >= floor:

@@ -6,7 +6,7 @@ from typing import Final
 from crewlet.storage.event_store.rows import KEEP_DAYS
 from crewlet.storage.event_store.schema import DAY, MINUTE
 
-JUMP: Final = 10 * MINUTE
+MIN_JUMP: Final = 10 * MINUTE
 TRUST_AFTER_START_S: Final = 3600.0
 TRUST_AFTER_JUMP_S: Final = 24 * 3600.0
 
@@ -16,15 +16,15 @@ class Retention:
 
     def __init__(self, now: int, steady_s: float, keep_days: int = KEEP_DAYS) -> None:
         self.keep_days = keep_days
-        self._seen = (now, steady_s)
+        self._last_reading = (now, steady_s)
         self._trust_at_s = steady_s + TRUST_AFTER_START_S
 
     def jump(self, now: int, steady_s: float) -> int:
         """Return how far the wall clock has jumped since the last call; 0 for small steps."""
-        (then, then_s) = self._seen
-        self._seen = (now, steady_s)
+        (then, then_s) = self._last_reading
+        self._last_reading = (now, steady_s)
         jump = now - then - round((steady_s - then_s) * 1e6)
-        if abs(jump) < JUMP:
+        if abs(jump) < MIN_JUMP:
             return 0
         self._trust_at_s = steady_s + TRUST_AFTER_JUMP_S
         return jump

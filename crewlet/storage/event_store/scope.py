@@ -85,8 +85,8 @@ class Mentions(Struct, frozen=True, gc=False):
     """The fields of an event that say which conversation, turn or message it is about.
 
     They decode much faster than the whole event. Event types keep the same fact in different
-    fields, so read the seat, the conversation, the turn and the messages through the properties.
-    A field is empty if the event lacks it. `erased` is true if its texts were removed already.
+    fields, so read the seat, the conversation, the turn and the messages through the properties. A
+    field is empty if the event lacks it. `erased` is true if its texts were removed already.
     """
 
     id: str
@@ -136,7 +136,7 @@ class Mentions(Struct, frozen=True, gc=False):
 
     @property
     def names(self) -> list[str]:
-        """All by which a `Scope` can cover the event: one of these is then among its `names`."""
+        """The names and ids that the event mentions. A `Scope` that covers it has one of them."""
         root = self.root.partition("/")[2]
         names = [self.conversation, root, self.of_turn, self.channel_id, *self.messages]
         if self.lesson or self.lessons:
@@ -216,9 +216,10 @@ class Scope:
         return Scope(self.handle, self.conversation, at or self.at, self.parts)
 
     def follow(self, event: Mentions) -> None:
-        """Add the turn or the question that the event begins, if it is the conversation's.
+        """Add the turn or question that this event starts, if it belongs to the conversation.
 
-        A node does this for its own events, because the broker may lack them.
+        A node does this for the events in its own store, because the broker may no longer have
+        them.
         """
         seat = event.seat
         if event.type == types.A2A_CHANNEL_OPENED and event.turn_id in self.turns:

@@ -20,8 +20,8 @@ from crewlet.storage.event_store.day_files import day_name
 from crewlet.storage.event_store.rows import NANO, Sum
 from crewlet.storage.event_store.schema import DAY, GUESSED, SUMS
 
-KEPT_PERIODS: Final = 16
-KEPT_GROUPS: Final = 100_000
+MAX_CACHED_PERIODS: Final = 16
+MAX_CACHED_GROUPS: Final = 100_000
 """The most sums that all kept periods may have together. The oldest periods are dropped."""
 
 _AMOUNTS: Final = [f"round(cost * {NANO})" if name == "cost" else name for name in SUMS]
@@ -70,27 +70,27 @@ class Period:
         with db:  # one snapshot, because the writer may add rows between the statements
             last = db.execute("SELECT rowid, * FROM spend ORDER BY rowid DESC LIMIT 1").fetchone()
             new = CountedRows(generation, last, since, until)
-            rows = self._rows(db, self.days.get(day), new)
+            rows = self._changed_rows(db, self.days.get(day), new)
         return None if rows is None else Change(new, [_with_guessed(*row) for row in rows])
 
-    def _rows(
+    def _changed_rows(
         self, db: apsw.Connection, old: CountedRows | None, new: CountedRows
     ) -> list[Any] | None:
         if old == new:
             return []
         if old is None or old.last is None:
-            return self._all(db, new)
+            return self._whole_day(db, new)
         row = db.execute("SELECT rowid, * FROM spend WHERE rowid = ?", old.last[:1]).fetchone()
         if (new.generation, row) != (old.generation, old.last):
             return None
         return self._difference(db, old, new)
 
-    def _all(self, db: apsw.Connection, new: CountedRows) -> list[Any]:
+    def _whole_day(self, db: apsw.Connection, new: CountedRows) -> list[Any]:
         """Return all of a day's rows in the period, from `day_spend` if none lies outside it."""
         if new.last is None:
             return []
         if db.execute(_OUTSIDE, {"since": new.since, "until": new.until}).get:
-            return self._part(db, _BY_TIME, new.last[0], new.since, new.until)
+            return self._sum_rows(db, _BY_TIME, new.last[0], new.since, new.until)
         where = "WHERE seat = :seat" if self.seat else ""
         sql = f"SELECT seat, model, item, {', '.join(_AMOUNTS)} FROM day_spend {where}"
         return db.execute(sql, {"seat": self.seat}).fetchall()
@@ -98,13 +98,13 @@ class Period:
     def _difference(self, db: apsw.Connection, old: CountedRows, new: CountedRows) -> list[Any]:
         """Return the rows added since `old`, and those that the period's ends gained or lost."""
         last = old.last[0]
-        rows = self._part(db, _ADDED, last, new.since, new.until)
+        rows = self._sum_rows(db, _ADDED, last, new.since, new.until)
         for sign, one, other in ((1, new, old), (-1, old, new)):
-            rows += self._part(db, _BY_TIME, last, one.since, min(one.until, other.since), sign)
-            rows += self._part(db, _BY_TIME, last, max(one.since, other.until), one.until, sign)
+            rows += self._sum_rows(db, _BY_TIME, last, one.since, min(one.until, other.since), sign)
+            rows += self._sum_rows(db, _BY_TIME, last, max(one.since, other.until), one.until, sign)
         return rows
 
-    def _part(
+    def _sum_rows(
         self, db: apsw.Connection, where: str, last: int, since: int, until: int, sign: int = 1
     ) -> list[Any]:
         sums = ", ".join(f":sign * sum({name})" for name in _AMOUNTS)
@@ -125,8 +125,8 @@ class Period:
             if change.rows:
                 self._add("day", day_name(day), change.rows)
         # Days mostly repeat the same groups, so adding those first leaves few rows.
-        alike = _grouped(chain(*(one.rows for one in changes.values())), itemgetter(0, 1, 2))
-        rows = [(*key, *_totals(group)) for key, group in alike.items()]
+        groups = _grouped(chain(*(one.rows for one in changes.values())), itemgetter(0, 1, 2))
+        rows = [(*key, *_totals(group)) for key, group in groups.items()]
         for column, dimension in enumerate(("seat", "model", "work_item")):
             for key, group in _grouped(rows, itemgetter(column)).items():
                 self._add(dimension, key, group)
@@ -163,11 +163,11 @@ class Periods:
         return nearest
 
     def keep(self, period: Period) -> None:
-        if len(period.sums) > KEPT_GROUPS:
+        if len(period.sums) > MAX_CACHED_GROUPS:
             return
         with self._lock:
-            self._kept = [*self._kept, period][-KEPT_PERIODS:]
-            while sum(len(one.sums) for one in self._kept) > KEPT_GROUPS:
+            self._kept = [*self._kept, period][-MAX_CACHED_PERIODS:]
+            while sum(len(one.sums) for one in self._kept) > MAX_CACHED_GROUPS:
                 del self._kept[0]
 
 

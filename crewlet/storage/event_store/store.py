@@ -52,7 +52,7 @@ CATCH_UP_S: Final = 0.25
 """How long a read waits for the writer."""
 STOP_S: Final = 2.0
 READERS: Final = 2
-REMEMBERED: Final = 100
+REMEMBERED_ERASURES: Final = 100
 """How many erasures are remembered, to apply them to events that arrive later.
 
 Those come from a refill, or from a node that has no store of its own.
@@ -80,7 +80,7 @@ class EventStore:
         self._readers: ThreadPoolExecutor | None = None
         self._periods = Periods()
         self._sums = KeptSums()
-        self._erased: deque[Scope] = deque(maxlen=REMEMBERED)
+        self._erased: deque[Scope] = deque(maxlen=REMEMBERED_ERASURES)
         self._indexed_days: set[int] = set()
         self._stopped = False
         if folder is None:
@@ -102,7 +102,7 @@ class EventStore:
             self._backlog.end()
             self._writer.close()
 
-        if not await self._within(STOP_S, close):
+        if not await self._in_writer_within(STOP_S, close):
             log.warning("record_not_flushed", waiting=self._backlog.waiting)
         if self._readers is not None:
             self._readers.shutdown(wait=False)
@@ -145,9 +145,9 @@ class EventStore:
         def erase() -> int:
             if all((one.at, one.names) != (scope.at, scope.names) for one in self._erased):
                 self._erased.append(scope.copy())
-            own = scope.copy()  # `erase_day` adds to it
+            scope_copy = scope.copy()  # `erase_day` adds to it
             return sum(
-                self._in_day(day, partial(erase_day, scope=own)) for day in self._days.days()
+                self._in_day(day, partial(erase_day, scope=scope_copy)) for day in self._days.days()
             )
 
         if self._stopped:
@@ -155,7 +155,7 @@ class EventStore:
         return await self._in_writer(erase)
 
     async def index_mentions(self) -> None:
-        """Do ahead what the next erasure would do first."""
+        """Update each day's index of mentions, so that the next erasure has less to do."""
         days = self._days.days()
         for day in (one for one in days if one not in self._indexed_days):
             while not self._stopped and await self._in_writer(partial(self._list_mentions, day)):
@@ -291,7 +291,7 @@ class EventStore:
         deadline = time.monotonic() + READ_S
         failed = dict[int, BaseException]()
         if self._backlog.waiting:
-            await self._within(CATCH_UP_S, lambda: None)
+            await self._in_writer_within(CATCH_UP_S, lambda: None)
         if self._stopped:
             raise NoEventStore("the event store has stopped")
         if self._readers is None:
@@ -300,14 +300,14 @@ class EventStore:
             reader = Reader(self._days, lambda: time.monotonic() > deadline, failed.__setitem__)
             found = await run_in(self._readers, partial(read, reader))
         for day, error in failed.items():  # so that `health` names the day with this answer
-            await self._within(CATCH_UP_S, partial(self._writer.unreadable, day, error))
+            await self._in_writer_within(CATCH_UP_S, partial(self._writer.unreadable, day, error))
         return found
 
     async def _in_writer[T](self, job: Callable[[], T]) -> T:
         future = self._backlog.submit(job)
         return future.result() if future.done() else await asyncio.wrap_future(future)
 
-    async def _within(self, seconds: float, job: Callable[[], None]) -> bool:
+    async def _in_writer_within(self, seconds: float, job: Callable[[], None]) -> bool:
         """Run the job in the writer, and return whether it ended in time. It runs in any case."""
         future = self._backlog.submit(job)
         if not future.done():

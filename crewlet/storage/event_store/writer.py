@@ -37,11 +37,11 @@ OVERLAP: Final = 2 * MINUTE
 LONGEST_SLEEP: Final = 7 * DAY
 """If the clock jumps forward by less, no gap is noted: a machine that slept published nothing."""
 MEMORY_BYTES: Final = 64 * MIB
-TURNS_KEPT: Final = 4000
+CACHED_TURNS: Final = 4000
 """For how many recent turns the work item is cached."""
 
 FULL: Final = "the disk was almost full"
-GAVE_WAY: Final = "the day was deleted to leave room for mail"
+DELETED_FOR_SPACE: Final = "the day was deleted to leave room for mail"
 KILLED: Final = "the node ended without a stop"
 
 log = structlog.get_logger(__name__)
@@ -56,7 +56,10 @@ def needed(space: Space) -> int:
 
 
 class Writer:
-    """Other threads may read `written`, `bytes` and `trouble`."""
+    """Inserts events into the day files.
+
+    Other threads may read `written`, `bytes` and `trouble`.
+    """
 
     def __init__(
         self, days: DayFiles, gaps: Gaps, clock: Clock, keep_days: int = KEEP_DAYS
@@ -68,8 +71,8 @@ class Writer:
         self._gaps = gaps
         self._clock = clock
         self._retention = Retention(self._now(), clock.monotonic(), keep_days)
-        self._kept = keep_days * DAY
-        self._full = ""  # why writing has stopped for lack of space; empty if it has not
+        self._retention_us = keep_days * DAY
+        self._full_reason = ""  # why writing has stopped for lack of space; empty if it has not
         self._full_until_s = 0.0
         self._unusable: dict[int, tuple[float, str]] = {}  # by day: when to retry, and the problem
         self._broken: list[int] = []  # the days whose corrupt file was set aside
@@ -86,7 +89,7 @@ class Writer:
         newest = self._newest(now)
         if killed and newest is not None:
             self._gaps.lost(newest, now, KILLED)
-        self._gaps.refill_from(now - self._kept if newest is None else newest - OVERLAP)
+        self._gaps.refill_from(now - self._retention_us if newest is None else newest - OVERLAP)
         self.tidy()
 
     def _newest(self, now: int) -> int | None:
@@ -128,10 +131,10 @@ class Writer:
             by_day.setdefault(one.at // DAY, []).append(one)
             if one.work_item and one.row.turn_id:
                 self._items[one.row.turn_id] = one.work_item
-        if len(self._items) > 2 * TURNS_KEPT:
-            self._items = dict(list(self._items.items())[-TURNS_KEPT:])
+        if len(self._items) > 2 * CACHED_TURNS:
+            self._items = dict(list(self._items.items())[-CACHED_TURNS:])
         results = [(part, self._write_day(day, part, durable)) for day, part in by_day.items()]
-        self._publish_state()
+        self._update_trouble()
         return [(part, reason) for part, reason in results if reason]
 
     def _write_day(self, day: int, entries: Sequence[Entry], durable: bool) -> str:
@@ -150,7 +153,7 @@ class Writer:
                     self._stop_writing(f"the disk of {self._days.folder} refuses writes: {error}")
                     return FULL
                 if not (is_corrupt(error) and self._set_aside(day, error)):
-                    self._give_up(day, error)
+                    self._mark_unusable(day, error)
                     break
             else:
                 self._unusable.pop(day, None)
@@ -182,8 +185,8 @@ class Writer:
                 self._set_aside(day, error)
         else:
             self._gaps.note(day * DAY, (day + 1) * DAY - 1, _unreadable(day))
-            self._give_up(day, error)
-        self._publish_state()
+            self._mark_unusable(day, error)
+        self._update_trouble()
 
     def _is_corrupt(self, day: int) -> bool:
         try:
@@ -200,12 +203,12 @@ class Writer:
         try:
             self._days.set_aside(day)
         except OSError as failure:
-            self._give_up(day, failure)
+            self._mark_unusable(day, failure)
             return False
         self._broken.append(day)
         return True
 
-    def _give_up(self, day: int, error: BaseException) -> None:
+    def _mark_unusable(self, day: int, error: BaseException) -> None:
         """Mark a day's file as unusable. It is tried again after RETRY_S."""
         detail = (
             f"{self._days.path(day)} cannot be used ({error}); give it and its folder to the "
@@ -225,22 +228,22 @@ class Writer:
             except FAILURES as error:
                 self._days.close(day)
                 if not (is_corrupt(error) and self._set_aside(day, error)):
-                    self._give_up(day, error)
+                    self._mark_unusable(day, error)
                     continue
             del self._unusable[day]
             self._gaps.withdraw(_unreadable(day))
 
     def _has_room(self) -> bool:
         """Delete the oldest days until there is room. Return False if that is not enough."""
-        if self._full and self._clock.monotonic() < self._full_until_s:
+        if self._full_reason and self._clock.monotonic() < self._full_until_s:
             return False
         while shortage := self._shortage():
-            if not self._give_way():
+            if not self._delete_oldest_file():
                 self._stop_writing(shortage)
                 return False
-        if self._full:
+        if self._full_reason:
             log.warning("record_resumed", dropped=self._gaps.dropped)
-            self._full = ""
+            self._full_reason = ""
         return True
 
     def _shortage(self) -> str:
@@ -255,7 +258,7 @@ class Writer:
             f"above {needed(space) // MIB} MiB; free space on that disk"
         )
 
-    def _give_way(self) -> bool:
+    def _delete_oldest_file(self) -> bool:
         """Delete a corrupt file, else the oldest day. Return False if nothing could be deleted.
 
         Today's file is kept, except in a store that is in memory.
@@ -273,13 +276,13 @@ class Writer:
         except OSError:
             return False
         log.warning("record_day_deleted", day=day_name(day), reason="to leave room for mail")
-        self._gaps.note(day * DAY, min((day + 1) * DAY - 1, max(now, day * DAY)), GAVE_WAY)
+        self._gaps.note(day * DAY, min((day + 1) * DAY - 1, max(now, day * DAY)), DELETED_FOR_SPACE)
         return True
 
     def _stop_writing(self, detail: str) -> None:
-        if not self._full:
+        if not self._full_reason:
             log.error("record_full", detail=detail)
-        self._full = detail
+        self._full_reason = detail
         self._full_until_s = self._clock.monotonic() + RETRY_S
 
     # -- upkeep -----------------------------------------------------------------------
@@ -301,11 +304,11 @@ class Writer:
                     self._days.remove(day, broken=broken)
             self._broken = self._days.days(broken=True)
         if self._retention.trusted(steady_s):
-            self._gaps.forget(now - self._kept)
+            self._gaps.forget(now - self._retention_us)
         if self._has_room():
             self._retry_unusable()
         self.bytes = self._days.size()
-        self._publish_state()
+        self._update_trouble()
         self._gaps.save()
 
     def _note_jump(self, now: int, jump: int) -> None:
@@ -319,9 +322,9 @@ class Writer:
         if not 0 < jump < LONGEST_SLEEP:
             self._gaps.note(min(now, now - jump), max(now, now - jump), reason)
 
-    def _publish_state(self) -> None:
-        if self._full:
-            self.trouble = ("full", self._full)
+    def _update_trouble(self) -> None:
+        if self._full_reason:
+            self.trouble = ("full", self._full_reason)
         elif self._unusable:
             self.trouble = ("unwritable", self._unusable[max(self._unusable)][1])
         elif self._broken:

@@ -66,7 +66,7 @@ def coverage_of(
                 NodeCoverage(id=member.id, answered=False, code=reply.code, error=reply.error)
             )
         elif member.left is not None and member.left >= since:
-            error = f"it has left the fleet; its events until {_clock(member.left)} are missing"
+            error = f"it has left the fleet; its events until {_time_text(member.left)} are missing"
             nodes.append(NodeCoverage(id=member.id, answered=False, code="gone", error=error))
     return Coverage(nodes=tuple(nodes), complete=not any(node.code for node in nodes))
 
@@ -75,7 +75,7 @@ def _answered(id: str, reply: Reply, since: int, until: int) -> NodeCoverage:
     gaps = [gap for gap in reply.gaps if micros(gap.until) >= since and micros(gap.since) <= until]
     if gaps:
         last = gaps[-1]
-        period = f"from {_clock(micros(last.since))} to {_clock(micros(last.until))}"
+        period = f"from {_time_text(micros(last.since))} to {_time_text(micros(last.until))}"
         more = f", and in {len(gaps) - 1} more periods" if len(gaps) > 1 else ""
         error = f"its record may lack events {period} ({last.reason}){more}"
         return NodeCoverage(id=id, answered=True, code="gaps", error=error)
@@ -85,5 +85,5 @@ def _answered(id: str, reply: Reply, since: int, until: int) -> NodeCoverage:
     return NodeCoverage(id=id, answered=True)
 
 
-def _clock(microseconds: int) -> str:
+def _time_text(microseconds: int) -> str:
     return f"{moment(microseconds):%Y-%m-%d %H:%M:%S} UTC"

@@ -15,18 +15,20 @@ def rows_of(tallies: Iterable[Tally], configured: Iterable[str]) -> Iterator[Int
     for one in tallies:
         counts[one.source][one.kind, one.reason] += one.count
         last[one.source] = max(last.get(one.source, 0), one.last)
-    known = set(configured)
-    for source in sorted(known.union(name for name, at in last.items() if at)):
+    configured_sources = set(configured)
+    for source in sorted(configured_sources.union(name for name, at in last.items() if at)):
         if is_native(source):
             continue
-        own = counts[source]
-        reasons = sorted((-count, why) for (kind, why), count in own.items() if kind == "dropped")
+        source_counts = counts[source]
+        reasons = sorted(
+            (-count, why) for (kind, why), count in source_counts.items() if kind == "dropped"
+        )
         yield IntegrationRow(
             integration=source,
-            configured=source in known,
-            deliveries=own["woke", ""] + own["quiet", ""],
-            woke=own["woke", ""],
-            merged=own["merged", ""],
+            configured=source in configured_sources,
+            deliveries=source_counts["woke", ""] + source_counts["quiet", ""],
+            woke=source_counts["woke", ""],
+            merged=source_counts["merged", ""],
             dropped=-sum(count for count, _ in reasons),
             reasons=tuple(Dropped(why, -count) for count, why in reasons),
             last_delivery=moment(last[source]) if last.get(source) else None,

@@ -164,9 +164,9 @@ class LocalHistory:
 
     async def _facts(self, question: Question) -> Reply:
         found = turns.by_turn(await self._facts_of(question.ids, question.floor))
-        shares = [found.get(id, []) for id in question.ids]
-        covered = fitting(shares, self._room)
-        facts = tuple(fact for share in shares[:covered] for fact in share)
+        facts_by_turn = [found.get(id, []) for id in question.ids]
+        covered = fitting(facts_by_turn, self._room)
+        facts = tuple(fact for turn_facts in facts_by_turn[:covered] for fact in turn_facts)
         return Reply(version=VERSION, facts=facts, covered=covered)
 
     async def _turn(self, question: Question) -> Reply:
@@ -182,17 +182,21 @@ class LocalHistory:
         until = self._monotonic() + SUMS_S
         for key in question.ids:
             wanted = replace(question.filter, conversation=key)
-            share = await self._store.conversation(wanted, question.floor)
-            parts.append((share, await self._title(wanted, question.floor)))
+            subtotal = await self._store.conversation(wanted, question.floor)
+            parts.append((subtotal, await self._title(wanted, question.floor)))
             if self._monotonic() > until:
                 break
         covered = fitting(parts, self._room)
-        shares = tuple(share for share, _ in parts[:covered] if share)
+        subtotals = tuple(subtotal for subtotal, _ in parts[:covered] if subtotal)
         titles = tuple(title for _, title in parts[:covered] if title)
-        return Reply(version=VERSION, conversations=shares, titles=titles, covered=covered)
+        return Reply(version=VERSION, conversations=subtotals, titles=titles, covered=covered)
 
     async def _title(self, wanted: Filter, floor: int) -> ChatTitle | None:
-        """Read it also without a turn here: a message is stored by the node that accepts it."""
+        """Return a chat's title: the start of its latest message in this node's store.
+
+        This node may have that message even if it ran no turn of the chat, because the node that
+        accepts a message stores it.
+        """
         if not wanted.conversation.startswith(CHAT):
             return None
         sent = Filter(seat=wanted.seat, conversation=wanted.conversation, type=types.TASK_ASSIGNED)

@@ -47,7 +47,7 @@ from crewlet.storage.history.wire import NO_BODY, SECOND, Reply
 MAX_BARS: Final = 1500
 DAY: Final = 86400 * SECOND
 
-WALK_S: Final = 8.0
+MULTI_PAGE_TIMEOUT_S: Final = 8.0
 """After this time, a walk over several pages returns what it has, with a cursor."""
 
 RECENT_S: Final = 300.0
@@ -127,7 +127,7 @@ class FleetHistory:
         before = key_of("events", args.cursor)
         wanted = _filter(args, read)
         edge = before
-        deadline = self._monotonic() + WALK_S
+        deadline = self._monotonic() + MULTI_PAGE_TIMEOUT_S
         events: list[StoredEvent] = []
         while True:
             limit = min(MAX_PAGE, most - len(events)) if most else args.limit
@@ -200,7 +200,7 @@ class FleetHistory:
         listed, edge = await _listed_turns(read, wanted, before, args.limit)
         ids = tuple(dict.fromkeys(id for _, id in listed))
         replies = await read.ask("facts", ids=ids) if ids else []
-        ids, edge = _covered(listed, ids, replies, edge)
+        ids, edge = _answered_by_all(listed, ids, replies, edge)
         found = turns.by_turn(fact for reply in replies for fact in reply.facts)
         found = {id: found[id] for id in ids if id in found}
         rows = turns.turns_of_page(found, wanted, edge, read.restarts())
@@ -271,11 +271,11 @@ class FleetHistory:
         listed = [(row.key, row.conversation) for row in rows if row.conversation]
         ids = tuple(dict.fromkeys(key for _, key in listed))
         replies = await read.ask("conversations", filter=wanted, ids=ids[: args.limit])
-        ids, edge = _covered(listed, ids, replies, edge)
-        shares = (each for reply in replies for each in reply.conversations if each.key in ids)
+        ids, edge = _answered_by_all(listed, ids, replies, edge)
+        subtotals = (each for reply in replies for each in reply.conversations if each.key in ids)
         titles = (each for reply in replies for each in reply.titles)
         return answers.ConversationPage(
-            rows=tuple(turns.with_titles(turns.conversations_of_page(shares, before), titles)),
+            rows=tuple(turns.with_titles(turns.conversations_of_page(subtotals, before), titles)),
             cursor=cursor_of("conversations", None if args.conversation and ids else edge),
             coverage=self._coverage(read, _period(wanted, read)[0]),
         )
@@ -351,11 +351,11 @@ class FleetHistory:
 
 def _filter(args: Window, read: Scatter) -> Filter:
     """Return the filter of the arguments. Extreme times are clamped, so that no node overflows."""
-    given = {key: value for key, value in asdict(args).items() if key in Filter.__struct_fields__}
+    fields = {key: value for key, value in asdict(args).items() if key in Filter.__struct_fields__}
     for name in ("since", "until"):
-        if given[name] is not None:
-            given[name] = moment(min(max(micros(given[name]), read.floor), 2 * read.instant))
-    return Filter(**given)
+        if fields[name] is not None:
+            fields[name] = moment(min(max(micros(fields[name]), read.floor), 2 * read.instant))
+    return Filter(**fields)
 
 
 def _until(args: Window, read: Scatter) -> int:
@@ -421,7 +421,7 @@ async def _inputs(read: Scatter, events: Sequence[StoredEvent]) -> list[StoredEv
     return merge.merge_events(await read.ask("events", ids=ids))[0]
 
 
-def _covered(
+def _answered_by_all(
     listed: Sequence[tuple[Key, str]],
     ids: tuple[str, ...],
     replies: Sequence[Reply],

@@ -34,7 +34,7 @@ WAIT_S: Final = 1.8
 FIRST_OF_TWO_S: Final = 1.2
 """The first of two rounds ends here, so that a silent node leaves time for the second."""
 
-STILL_ASKED: Final = 600 * SECOND
+ASK_AFTER_DEPARTURE: Final = 600 * SECOND
 """How long a node is still asked after it left.
 
 It may be stopping, or about to renew its session.
@@ -66,7 +66,7 @@ class Scatter:
         self.floor = self.instant - days * DAY
         self.replies: dict[str, Reply] = {}
         self.needs_unretained = False
-        self._own = own
+        self._node_id = own
         self._local = local
         self._send = send
         self._clock = clock
@@ -76,14 +76,14 @@ class Scatter:
     async def ask(self, name: Name, *, until_s: float = WAIT_S, **args: Any) -> list[Reply]:
         """Return the replies that arrive until `until_s` after the start of the read."""
         question = Question(
-            name=name, instant=self.instant, asker=self._own, days=self.days, **args
+            name=name, instant=self.instant, asker=self._node_id, days=self.days, **args
         )
         self.needs_unretained |= needs_unretained(question)
         within_s = max(0.05, self._began + until_s - self._clock.monotonic())
         asked = [
             member.id
             for member in self._members
-            if (member.left is None or self.instant - member.left < STILL_ASKED)
+            if (member.left is None or self.instant - member.left < ASK_AFTER_DEPARTURE)
             and not (member.id in self.replies and self.replies[member.id].code)
         ]
         replies = await asyncio.gather(*(self._ask(id, question, within_s) for id in asked))
@@ -130,13 +130,13 @@ class Scatter:
     async def _ask(self, node: str, question: Question, within_s: float) -> Reply:
         late = f"within the budget of {BUDGET_S:.0f} s"
         try:
-            if node == self._own:
+            if node == self._node_id:
                 async with asyncio.timeout(within_s):
                     return await self._local.answer(question)
             async with asyncio.timeout(within_s + 0.05):
                 return _decoded(await self._send(node, msgspec.json.encode(question), within_s))
         except TimeoutError:
-            if node == self._own:
+            if node == self._node_id:
                 return _missing("read_failed", f"its own read did not end {late}")
             return _missing("no_answer", f"no answer {late}")
         except NoReply as silence:

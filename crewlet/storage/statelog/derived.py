@@ -38,9 +38,9 @@ MAX_RECORD_BYTES: Final = 900_000
 """Below the 1 MiB that a NATS server takes by default."""
 
 DELETIONS_KEPT: Final = timedelta(days=7)
-TIDY_S: Final = 3600.0
-AGAIN_S: Final = 0.25
-AFTER_ERROR_S: Final = 2.0
+PURGE_DELETIONS_EVERY_S: Final = 3600.0
+REFOLLOW_S: Final = 0.25
+REFOLLOW_AFTER_ERROR_S: Final = 2.0
 
 
 class DerivedLog:
@@ -127,14 +127,14 @@ class DerivedCopy:
         self.error: LogError | None = None
         self._log = source
         self._table = table
-        self._held: dict[str, _NewestRecord] = {}
+        self._newest: dict[str, _NewestRecord] = {}
         self._unseen: set[str] | None = None
         """While the log is read from its start, the subjects that have not come again."""
         self._identity = ""
         self._first = 0
         self._seq = 0
-        self._was_whole = False  # whether the table has ever had the whole log
-        self._doubt = asyncio.Event()  # set when the follower may have missed records
+        self._was_complete = False  # whether the table has ever had the whole log
+        self._may_have_missed = asyncio.Event()  # set when the follower may have missed records
         self._progress = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
@@ -150,7 +150,7 @@ class DerivedCopy:
         await cancel_and_wait(self._task)
 
     def seq_of(self, subject: str) -> int:
-        return self._held[subject].seq if subject in self._held else 0
+        return self._newest[subject].seq if subject in self._newest else 0
 
     async def catch_up(self, within_s: float) -> bool:
         """Wait until the table has every record stored before this call. Return whether it has.
@@ -167,7 +167,7 @@ class DerivedCopy:
             error = self.error
         except LogError as failure:
             error = failure
-        if self._was_whole:
+        if self._was_complete:
             return False
         codes = (code for kind, code in READ_CODES.items() if isinstance(error, kind))
         raise ReadRefused(next(codes, "behind"), str(error or f"it is reading {self._log.name}"))
@@ -177,10 +177,10 @@ class DerivedCopy:
         stream = self._log.stream
         state = await self._log.ensure()
         if self._identity not in ("", state.identity):
-            self._on_doubt()
+            self._on_possible_miss()
         while True:
             progress = self._progress
-            if self._was_whole and self._unseen is None and not self._doubt.is_set():
+            if self._was_complete and self._unseen is None and not self._may_have_missed.is_set():
                 if self._seq >= state.last:
                     break
                 # A record that is gone never arrives. If it was replaced, a later one does.
@@ -193,10 +193,12 @@ class DerivedCopy:
         # A follower does not report purges, so drop the rows that the log no longer has.
         if state.first != self._first and state.identity == self._identity:
             self._first = state.first
-            self._forget([name for name, held in self._held.items() if held.seq < state.first])
+            self._forget(
+                [name for name, newest in self._newest.items() if newest.seq < state.first]
+            )
 
     def _every_s(self) -> float:
-        return AGAIN_S if self.error is None else AFTER_ERROR_S
+        return REFOLLOW_S if self.error is None else REFOLLOW_AFTER_ERROR_S
 
     async def _try_follow(self) -> None:
         try:
@@ -207,30 +209,32 @@ class DerivedCopy:
 
     async def _follow(self) -> None:
         """Read the log from its start and keep following it, until records may have been missed."""
-        self._unseen = set(self._held)
+        self._unseen = set(self._newest)
         self._seq = 0
-        self._doubt.clear()
+        self._may_have_missed.clear()
         self._identity = (await self._log.ensure()).identity
-        follower = await self._log.logs.follow(self._log.stream, 0, self._heard, self._on_doubt)
+        follower = await self._log.logs.follow(
+            self._log.stream, 0, self._on_records, self._on_possible_miss
+        )
         self.error = None
         try:
-            while not self._doubt.is_set():
+            while not self._may_have_missed.is_set():
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(TIDY_S):
-                        await self._doubt.wait()
-                if not self._doubt.is_set():
+                    async with asyncio.timeout(PURGE_DELETIONS_EVERY_S):
+                        await self._may_have_missed.wait()
+                if not self._may_have_missed.is_set():
                     await self._purge_deletions()
         finally:
             await follower.close()
 
-    def _on_doubt(self) -> None:
-        self._doubt.set()
+    def _on_possible_miss(self) -> None:
+        self._may_have_missed.set()
 
-    def _heard(self, entries: Sequence[LogEntry], pending: int) -> None:
+    def _on_records(self, entries: Sequence[LogEntry], pending: int) -> None:
         for entry in entries:
-            held = _NewestRecord(entry.seq, entry.at_us, not entry.body)
-            if self._held.get(entry.subject) != held:
-                self._held[entry.subject] = held
+            newest = _NewestRecord(entry.seq, entry.at_us, not entry.body)
+            if self._newest.get(entry.subject) != newest:
+                self._newest[entry.subject] = newest
                 if entry.body:
                     self._table.put(entry.subject, entry.body)
                 else:
@@ -241,21 +245,21 @@ class DerivedCopy:
         if self._unseen is not None and not pending:
             self._forget(sorted(self._unseen))
             self._unseen = None
-            self._was_whole = True
+            self._was_complete = True
         progress = self._progress
         self._progress = asyncio.Event()
         progress.set()
 
     def _forget(self, subjects: Sequence[str]) -> None:
         for subject in subjects:
-            del self._held[subject]
+            del self._newest[subject]
             self._table.drop(subject)
 
     async def _purge_deletions(self) -> None:
         """Remove from the log the records of deletions that are older than DELETIONS_KEPT."""
         before = micros(self._log.clock.now() - DELETIONS_KEPT)
-        for subject, held in list(self._held.items()):
-            if held.deleted and held.at_us < before:
-                await self._log.logs.purge(self._log.stream, below=held.seq + 1, subject=subject)
-                if self._held.get(subject) == held:
-                    del self._held[subject]
+        for subject, newest in list(self._newest.items()):
+            if newest.deleted and newest.at_us < before:
+                await self._log.logs.purge(self._log.stream, below=newest.seq + 1, subject=subject)
+                if self._newest.get(subject) == newest:
+                    del self._newest[subject]

@@ -60,7 +60,7 @@ class HolderServer:
 
     async def _reply(self, data: bytes) -> wire.Reply:
         try:
-            request = _understood(wire.read_request, data)
+            request = _decode(wire.read_request, data)
             managed = self._replica_of(request.domain)
             if managed is None:
                 return wire.NotRun(f"it does not run the domain {request.domain}")
@@ -74,8 +74,8 @@ class HolderServer:
             return wire.reply_of(error)
 
     async def _read(self, managed: ManagedReplica, request: wire.ReadRequest) -> wire.Reply:
-        question = _named(managed.domain.questions, request.name)
-        args = _understood(wire.read_strictly, request.args, question.args)
+        question = _find_by_name(managed.domain.questions, request.name)
+        args = _decode(wire.read_strictly, request.args, question.args)
         if request.freshness.level is None:
             raise _Unsupported("the read has no level")
         if managed.replica is None:
@@ -84,20 +84,20 @@ class HolderServer:
         return wire.Answered(wire.as_raw(answer))
 
     async def _write(self, managed: ManagedReplica, request: wire.WriteRequest) -> wire.Reply:
-        command = _named(managed.domain.commands, request.name)
-        args = _understood(wire.read_strictly, request.args, command.args)
-        by = _understood(wire.read_strictly, request.by, Author)
+        command = _find_by_name(managed.domain.commands, request.name)
+        args = _decode(wire.read_strictly, request.args, command.args)
+        by = _decode(wire.read_strictly, request.by, Author)
         if (now := self._clock.now().timestamp()) > request.expires:
             late = f"the write expired {now - request.expires:.0f} s ago; compare the nodes' clocks"
             return wire.NotRun(late, now=now)
         if request.floor is not None:
-            await _reach(managed, request.floor)
+            await _wait_for_position(managed, request.floor)
         if managed.replica is None:
             return wire.NotRun(managed.reason)
         return wire.Wrote(await managed.replica.write(command, args, by=by, op_id=request.op_id))
 
 
-async def _reach(managed: ManagedReplica, floor: Position) -> None:
+async def _wait_for_position(managed: ManagedReplica, floor: Position) -> None:
     """Wait until the copy has applied the log up to `floor`. Raises WriteRefused if it is behind.
 
     The wait is an empty read at the level `session`. Other refusals of that read are ignored,
@@ -117,14 +117,16 @@ async def _reach(managed: ManagedReplica, floor: Position) -> None:
             raise WriteRefused("behind", refused.detail, refused.retry_after_s) from None
 
 
-def _named[Named: (Command[Any], Question[Any, Any])](known: Iterable[Named], name: str) -> Named:
+def _find_by_name[Named: (Command[Any], Question[Any, Any])](
+    known: Iterable[Named], name: str
+) -> Named:
     for one in known:
         if one.name == name:
             return one
     raise _Unsupported(f"it does not know `{name}`")
 
 
-def _understood[T](read: Callable[..., T], *args: object) -> T:
+def _decode[T](read: Callable[..., T], *args: object) -> T:
     """Call a decoder. Input that it cannot read makes the request unsupported."""
     try:
         return read(*args)

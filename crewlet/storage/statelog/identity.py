@@ -48,20 +48,20 @@ class Verdict(Struct, frozen=True):
     proven: bool = False
 
 
-def judge(own: Checkpoint, log: ObservedLog, floor: Floor) -> Verdict:
+def judge(copy: Checkpoint, log: ObservedLog, floor: Floor) -> Verdict:
     """Compare a copy with its log. `floor` is that of this log (`trim.floor_of`)."""
-    if floor.generation > own.generation:
+    if floor.generation > copy.generation:
         detail = (
             f"the log was re-anchored to generation {floor.generation}, "
-            f"and this copy is of generation {own.generation}"
+            f"and this copy is of generation {copy.generation}"
         )
         return Verdict("adopt", "re_anchored", detail)
-    if own.seq and (wrong := _other_log(own, log, floor)) is not None:
+    if copy.seq and (wrong := _other_log(copy, log, floor)) is not None:
         return wrong
-    if is_lost(own.seq, log.first, floor):
-        detail = f"this copy ends at record {own.seq}, and the log now begins at {log.first}"
+    if is_lost(copy.seq, log.first, floor):
+        detail = f"this copy ends at record {copy.seq}, and the log now begins at {log.first}"
         return Verdict("adopt", "trimmed", detail)
-    return Verdict("follow", proven=own.seq > 0 and log.at_us == own.at_us)
+    return Verdict("follow", proven=copy.seq > 0 and log.at_us == copy.at_us)
 
 
 def after_finding(earlier: str, verdict: Verdict, seq: int, floor: Floor) -> Verdict:
@@ -80,18 +80,18 @@ def after_finding(earlier: str, verdict: Verdict, seq: int, floor: Floor) -> Ver
     return Verdict("wrong_stream", "other_record", earlier)
 
 
-def _other_log(own: Checkpoint, log: ObservedLog, floor: Floor) -> Verdict | None:
+def _other_log(copy: Checkpoint, log: ObservedLog, floor: Floor) -> Verdict | None:
     """Return a `wrong_stream` verdict if the copy did not come from this log, else None."""
-    if own.identity != log.identity:
+    if copy.identity != log.identity:
         detail = "the stream was created anew since this copy followed it"
         return Verdict("wrong_stream", "recreated", detail)
-    if own.seq > log.last:
-        detail = f"this copy ends at record {own.seq}, but the log ends at {log.last}"
+    if copy.seq > log.last:
+        detail = f"this copy ends at record {copy.seq}, but the log ends at {log.last}"
         return Verdict("wrong_stream", "past_end", detail)
     # The trim keeps each record from the floor on, except barriers, and no checkpoint is a barrier.
-    removed = own.seq < floor.seq or (own.seq < log.first and log.first > floor.explains)
-    if log.at_us != own.at_us and not (log.at_us is None and removed):
-        detail = f"record {own.seq} of the log is not the one that this copy applied"
+    removed = copy.seq < floor.seq or (copy.seq < log.first and log.first > floor.explains)
+    if log.at_us != copy.at_us and not (log.at_us is None and removed):
+        detail = f"record {copy.seq} of the log is not the one that this copy applied"
         return Verdict("wrong_stream", "other_record", detail)
     return None
 
@@ -112,14 +112,14 @@ def is_unused(floor: Floor, peers: Sequence[NodePosition]) -> bool:
 
 
 def peer_ahead(
-    own: Checkpoint, log: ObservedLog, peers: Sequence[NodePosition], evicted: Collection[str]
+    copy: Checkpoint, log: ObservedLog, peers: Sequence[NodePosition], evicted: Collection[str]
 ) -> str:
     """Name a peer that holds records which the log has lost, or return ''.
 
     Writes are then refused with `log_truncated`.
     """
     for peer in peers:
-        if peer.node in evicted or peer.generation < own.generation:
+        if peer.node in evicted or peer.generation < copy.generation:
             continue
         if peer.finding in WRONG_STREAM or (peer.identity == log.identity and peer.seq > log.last):
             return f"node {peer.node} holds records up to {peer.seq} that the log has lost"

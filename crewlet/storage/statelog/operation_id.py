@@ -39,13 +39,13 @@ class OperationId(Struct, frozen=True):
 
 
 def new_op_id(now: datetime, random: RandomBits, step: str = "") -> str:
-    return _spelled(now, random.getrandbits(74), step)
+    return _formatted(now, random.getrandbits(74), step)
 
 
 def derived_op_id(at: datetime, *parts: object, step: str = "") -> str:
     """Return an id that is the same on every node for the same time and `str` of each part."""
     digest = hashlib.sha256(json.dumps([str(part) for part in parts]).encode()).digest()
-    return _spelled(at, int.from_bytes(digest[:10]) >> 6, step)
+    return _formatted(at, int.from_bytes(digest[:10]) >> 6, step)
 
 
 def renewed(at: datetime, now: datetime, every: timedelta = RENEWED_AFTER) -> datetime:
@@ -83,7 +83,7 @@ def _time(op_id: str) -> int:
     return int(op_id[:8] + op_id[9:13], 16) * 1000
 
 
-def _spelled(at: datetime, bits: int, step: str) -> str:
+def _formatted(at: datetime, bits: int, step: str) -> str:
     """Format a UUID of version 7 from a time and 74 further bits, and append `.step` if any."""
     prefix = lowest_since((at - _1970) // timedelta(microseconds=1))
     tail = f"{0b10 << 62 | bits & (2**62 - 1):016x}"

@@ -8,7 +8,7 @@ from typing import Final
 from crewlet.broker.logs import LogEntry, LogState
 from crewlet.storage.statelog.answers import Lag
 
-KNOWN_S: Final = 35.0
+LAG_VALID_S: Final = 35.0
 """The lag is unknown after this long without news: two heartbeats of 15 s were missed."""
 
 OVERHEAD_BYTES: Final = 128
@@ -20,8 +20,8 @@ _DECAY: Final = 0.9
 class Progress:
     """The queue between the log's follower, which delivers records, and the applier.
 
-    Read barriers, which are empty, are never queued: they only move `reached`. `epoch` rises with
-    each restart of the follower.
+    A barrier is an empty record by which a read finds the log's end. Barriers are never queued:
+    they only move `reached`. `epoch` rises with each restart of the follower.
     """
 
     def __init__(self, barrier_subject: str) -> None:
@@ -33,20 +33,22 @@ class Progress:
         self.log: LogState | None = None
         self.log_bytes = 0
         self._barrier = barrier_subject
-        self._through = 0  # the last sequence that was delivered, or is our own barrier
+        self._delivered_through = 0  # the last sequence that was delivered, or is our own barrier
         self._own_barriers: set[int] = set()
         self._pending = 0  # records that the broker has yet to deliver, by its own count
         self._end = 0  # the log's last sequence as last read; 0 once a delivery is newer than that
         self._end_at_start = 0  # the same when the follower started
         self._empty_through = 0  # the broker has nothing more to deliver up to this sequence
-        self._news_s: float | None = None  # when the last delivery or state of the log arrived
+        self._last_update_s: float | None = (
+            None  # when the last delivery or state of the log arrived
+        )
         self._drained = 0.0  # recently applied records; `_drain_s` is the time that they took
         self._drain_s = 0.0
 
     @property
     def reached(self) -> int:
         """Every record up to this sequence is applied or retained, or is a barrier."""
-        ahead = self.waiting[0].seq - 1 if self.waiting else self._through
+        ahead = self.waiting[0].seq - 1 if self.waiting else self._delivered_through
         return min(ahead, self.gaps[0] - 1) if self.gaps else ahead
 
     def restart(self, checkpoint: int) -> None:
@@ -56,7 +58,7 @@ class Progress:
         self.waiting.clear()
         self.gaps.clear()
         self._own_barriers.clear()
-        self._through = checkpoint
+        self._delivered_through = checkpoint
         self.waiting_bytes = self._pending = self._empty_through = 0
 
     def follow(self, state: LogState, now_s: float) -> None:
@@ -71,7 +73,7 @@ class Progress:
             self.log = state
             self.log_bytes = state.bytes
         self._end = state.last
-        self._news_s = now_s
+        self._last_update_s = now_s
 
     def hear(self, entries: Sequence[LogEntry], pending: int, now_s: float) -> bool:
         """Queue delivered records. `pending` more are behind them at the broker.
@@ -85,20 +87,20 @@ class Progress:
             if entry.seq > counted:
                 self.log_bytes += size_of(entry.subject, entry.body) + len(entry.message_id)
             is_barrier = entry.subject == self._barrier
-            if entry.seq <= self._through:
+            if entry.seq <= self._delivered_through:
                 if is_barrier:
                     continue
                 return False
-            if entry.seq > self._through + 1:
-                self.gaps.append(self._through + 1)
-            self._through = entry.seq
+            if entry.seq > self._delivered_through + 1:
+                self.gaps.append(self._delivered_through + 1)
+            self._delivered_through = entry.seq
             if not is_barrier:
                 self.waiting.append(entry)
                 self.waiting_bytes += len(entry.body)
-        self._fill_holes()
+        self._skip_own_barriers()
         self._pending = pending
         self._end = 0
-        self._news_s = now_s
+        self._last_update_s = now_s
         if not pending:
             self._empty_through = self._end_at_start  # what is missing below it was purged
         return True
@@ -109,16 +111,18 @@ class Progress:
         It is ignored if the follower has restarted since `epoch`, because it may then be from
         another log.
         """
-        if epoch == self.epoch and self.following and seq > self._through:
+        if epoch == self.epoch and self.following and seq > self._delivered_through:
             self._own_barriers.add(seq)
-            self._fill_holes()
+            self._skip_own_barriers()
 
-    def _fill_holes(self) -> None:
+    def _skip_own_barriers(self) -> None:
         """Advance over those of our own barriers that directly follow the delivered records."""
         if self._own_barriers:
-            while self._through + 1 in self._own_barriers:
-                self._through += 1
-            self._own_barriers = {seq for seq in self._own_barriers if seq > self._through}
+            while self._delivered_through + 1 in self._own_barriers:
+                self._delivered_through += 1
+            self._own_barriers = {
+                seq for seq in self._own_barriers if seq > self._delivered_through
+            }
 
     def close_gaps(self, count: int) -> None:
         """Drop the first `count` gaps, which were found to be only purged barriers."""
@@ -140,11 +144,15 @@ class Progress:
 
     def unheard(self) -> int:
         """How far the log's end, as last read, lies beyond the deliveries."""
-        return max(0, self._end - max(self._through, self._empty_through))
+        return max(0, self._end - max(self._delivered_through, self._empty_through))
 
     def lag(self, now_s: float) -> Lag | None:
         """Return how many records and seconds the copy is behind, or None if that is unknown."""
-        if not self.following or self._news_s is None or now_s - self._news_s > KNOWN_S:
+        if (
+            not self.following
+            or self._last_update_s is None
+            or now_s - self._last_update_s > LAG_VALID_S
+        ):
             return None
         records = len(self.waiting) + max(self._pending, self.unheard())
         if not records:

@@ -1,7 +1,12 @@
-"""Decides how fresh a read of a state log must be. No I/O.
+"""Decides how fresh a read of a state log, such as the tracker's, must be. No I/O.
 
-That depends on what the caller asked for, and on the interface through which the read came, such as
-a seat's tool or REST.
+That depends on the level that the caller asked for, and on the surface: the interface through which
+the read came, such as a seat's tool or REST. The levels, from strict to loose:
+
+- `linearizable`: it includes every write that was stored before the read began.
+- `session`: it includes the write at `min_position`.
+- `stale`: this node's copy as it is, optionally with a bound on its lag.
+- `consistent_prefix`: this node's copy as it is, even if its lag is unknown.
 """
 
 from collections.abc import Mapping
@@ -17,9 +22,11 @@ from crewlet.storage.statelog.refusals import BadParams
 
 
 class SurfaceRule(Struct, frozen=True):
-    """How one surface reads: at the level `default`, unless its caller `may_choose` another.
+    """How the reads of one surface are served.
 
-    If `floored`, a read includes the node's own writes and the changes that woke its turns.
+    - `default` is their level. With `may_choose`, the caller can ask for another one.
+    - With `floored`, a read must include this node's floor: the latest position among its own
+      writes and the changes that woke its seats (see floors.py).
     """
 
     default: Level
@@ -67,7 +74,10 @@ class ReadParams(Struct, frozen=True, kw_only=True):
 
 
 class Resolved(Struct, frozen=True):
-    """What is read, always with a level. `overruled` is another level that the caller asked for."""
+    """The freshness with which a read is served. Its `level` is always set.
+
+    `overruled` is the level that the caller asked for, if the read is served at another one.
+    """
 
     freshness: Freshness
     overruled: Level | None
@@ -75,7 +85,7 @@ class Resolved(Struct, frozen=True):
 
 def resolve(
     surface: Surface,
-    asked: Freshness,
+    requested: Freshness,
     *,
     stream: str,
     floor: Position | None = None,
@@ -90,16 +100,18 @@ def resolve(
     rule = SURFACES[surface]
     level = rule.default
     if rule.may_choose:
-        level = asked.level or ("stale" if asked.max_lag_seconds or asked.max_lag_seq else level)
-    if fault := fault_of(replace(asked, level=level), stream):
+        level = requested.level or (
+            "stale" if requested.max_lag_seconds or requested.max_lag_seq else level
+        )
+    if fault := fault_of(replace(requested, level=level), stream):
         raise BadParams(fault)
     if ranked and level != "consistent_prefix":
         level = "stale"
     if surface == "replication" and not lag_known:
-        asked = Freshness(level=asked.level)
+        requested = Freshness(level=requested.level)
         level = "consistent_prefix"
-    position = asked.min_position
+    position = requested.min_position
     if floor is not None and rule.floored and not ranked:
         position = floor if position is None else max(position, floor)
-    overruled = None if asked.level == level else asked.level
-    return Resolved(replace(asked, level=level, min_position=position), overruled)
+    overruled = None if requested.level == level else requested.level
+    return Resolved(replace(requested, level=level, min_position=position), overruled)

@@ -146,18 +146,22 @@ def next_floor(
         return published
     if 0 < published.generation < generation:  # a restored log may end below the old floor
         published = Floor(identity=published.identity)
-    holder = least(terms)
+    limiting_term = least(terms)
     # Up to `first` there is nothing to purge. If only barriers are missing there, a higher floor
     # would tell an empty copy that it cannot replay the log.
-    allowed = holder.keep_from if holder.keep_from and holder.keep_from > first else 0
+    allowed = (
+        limiting_term.keep_from
+        if limiting_term.keep_from and limiting_term.keep_from > first
+        else 0
+    )
     removed = first if first > published.explains else 0
     return Floor(
         identity=published.identity,
         generation=generation,
         seq=max(published.seq, allowed, removed),
         barriers_below=max(published.barriers_below, barriers_below),
-        term=holder.name,
-        blocked=holder.keep_from is None,
+        term=limiting_term.name,
+        blocked=limiting_term.keep_from is None,
     )
 
 

@@ -17,7 +17,7 @@ from crewlet.web.api.refusals import failure_of
 from crewlet.web.api.verb_runner import caller_of
 
 BODY_BYTES: Final = 4 * 1024 * 1024
-MOST_CALLS: Final = 32
+MAX_CONCURRENT_CALLS: Final = 32
 
 
 class OperatorMcp:
@@ -34,13 +34,15 @@ class OperatorMcp:
         if grant.kind != "token":
             why = "send a token of `crewlet token create` as `Authorization: Bearer TOKEN`"
             raise Refused("unauthorized", why)
-        if self._calls >= MOST_CALLS:
-            raise Refused("too_many", f"{MOST_CALLS} MCP calls are running on this node; try again")
+        if self._calls >= MAX_CONCURRENT_CALLS:
+            raise Refused(
+                "too_many", f"{MAX_CONCURRENT_CALLS} MCP calls are running on this node; try again"
+            )
         self._calls += 1
         try:
             message = await json_body(request, BODY_BYTES)
             tools = self._tools_of(caller_of(await self._login.confirmed(grant), "mcp"))
-            await _answer(_WithoutSecrets(tools), scope, _again(message, receive), send)
+            await _answer(_WithoutSecrets(tools), scope, _replaying_body(message, receive), send)
         finally:
             self._calls -= 1
 
@@ -57,7 +59,7 @@ async def _answer(tools: ServedTools, scope: Scope, receive: Receive, send: Send
         await manager.handle_request(scope, receive, send)
 
 
-def _again(body: object, receive: Receive) -> Receive:
+def _replaying_body(body: object, receive: Receive) -> Receive:
     """Return a `receive` that first repeats the body, which was already read to check its size."""
     waiting: list[Message] = [{"type": "http.request", "body": msgspec.json.encode(body)}]
 

@@ -24,10 +24,10 @@ from crewlet.common import network
 from crewlet.common.redaction import redacted
 from crewlet.company.sign_in import OidcSettings, is_protected
 
-ANSWER_S: Final = 15.0
+PROVIDER_TIMEOUT_S: Final = 15.0
 """The time limit for all requests to the provider in one step of a sign-in."""
 
-METADATA_S: Final = 600.0
+METADATA_CACHE_S: Final = 600.0
 """How long the provider's discovery document is cached."""
 
 LEEWAY_S: Final = 120
@@ -77,7 +77,9 @@ class Provider:
         self._settings = settings
         self._callback = callback
         self._clock = clock
-        self._known: tuple[float, Metadata] | None = None  # when the cache expires, and its content
+        self._cached_metadata: tuple[float, Metadata] | None = (
+            None  # when the cache expires, and its content
+        )
 
     async def login_url(self, state: str, nonce: str, verifier: str) -> str:
         async with self._session() as (client, metadata):
@@ -127,7 +129,7 @@ class Provider:
     async def _session(self) -> AsyncIterator[tuple[Any, Metadata]]:
         """Yield a client and the provider's metadata. Any error in the block becomes Refused."""
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(PROVIDER_TIMEOUT_S):
                 metadata = await self._metadata()
                 async with self._client(metadata) as client:
                     yield client, metadata
@@ -153,15 +155,15 @@ class Provider:
             scope="openid email",
             redirect_uri=self._callback,
             code_challenge_method="S256",
-            timeout=ANSWER_S,
+            timeout=PROVIDER_TIMEOUT_S,
             transport=_RoutingTransport(),
         )
 
     async def _metadata(self) -> Metadata:
         now = self._clock.monotonic()
         issuer = self._settings.issuer.rstrip("/")
-        if self._known is not None and now < self._known[0]:
-            return self._known[1]
+        if self._cached_metadata is not None and now < self._cached_metadata[0]:
+            return self._cached_metadata[1]
         async with self._client() as client:
             found = await _get(client, f"{issuer}/.well-known/openid-configuration")
         metadata = msgspec.convert(found, Metadata)
@@ -170,7 +172,7 @@ class Provider:
         urls = (metadata.authorization_endpoint, metadata.token_endpoint, metadata.jwks_uri)
         if not all(map(is_protected, (*urls, metadata.userinfo_endpoint or issuer))):
             raise ValueError("one of its endpoints does not use https")
-        self._known = (now + METADATA_S, metadata)
+        self._cached_metadata = (now + METADATA_CACHE_S, metadata)
         return metadata
 
 

@@ -11,9 +11,11 @@ def is_person(company: Company, handle: str) -> bool:
 
 
 def person_for(company: Company, named: str | None) -> str:
-    """The handle to bind a session to, or ''. Raises Refused if `named` is no human seat.
+    """Return the human seat that a new session acts as, or ''.
 
-    Without a name it is the only human, unless the binding would take the right to approve."""
+    Raises Refused if `named` is not a human seat. Without a name, it is the company's only human,
+    unless acting as that seat would cost the session its right to approve some agent's requests.
+    """
     humans = [seat.handle for seat in company.seats if not seat.is_agent]
     if named is None:
         approves_all = all(company.approvals.approvers.values())

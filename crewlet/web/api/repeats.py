@@ -74,7 +74,7 @@ class ActEraser(Eraser):
         self.indexes = (self._index,)
 
     async def _names_in(self, row: Row[Attempt]) -> set[str]:
-        """Return all by which `_is_about` can know the answer."""
+        """Return each text in the stored answer by which `_is_about` could match it."""
         answer = row.value.answer or ""
         found = _STRING.finditer(answer)
         texts = {_decoded(one[0]) for one in found if not answer.startswith(":", one.end())}
@@ -119,23 +119,25 @@ class Repeats:
         """
         key = hashlib.sha256(msgspec.json.encode(call, order="sorted")).hexdigest()
         while True:
-            begun = Attempt(self._clock.now() + timedelta(seconds=within_s))
-            if await ACTS.try_write(self._store, key, begun):
+            attempt = Attempt(self._clock.now() + timedelta(seconds=within_s))
+            if await ACTS.try_write(self._store, key, attempt):
                 break
             if (answer := await self._answer_of(key, secret=secret)) is not None:
                 return answer
         try:
             answer = await act()
         except Refused as refused:
-            await self._end(key, None if refused.failure.exit in NO_EFFECT else self._ended(None))
+            await self._store_outcome(
+                key, None if refused.failure.exit in NO_EFFECT else self._finished_attempt(None)
+            )
             raise
-        await self._end(key, self._ended("" if secret else answer.decode()))
+        await self._store_outcome(key, self._finished_attempt("" if secret else answer.decode()))
         return answer
 
-    def _ended(self, answer: str | None) -> Attempt:
+    def _finished_attempt(self, answer: str | None) -> Attempt:
         return Attempt(self._clock.now(), answer)
 
-    async def _end(self, key: str, attempt: Attempt | None) -> None:
+    async def _store_outcome(self, key: str, attempt: Attempt | None) -> None:
         """Store how the act ended. With None, delete its row, so that a repeat runs it anew."""
         with suppress(StoreUnavailable):  # a repeat is then told that the outcome is not known
             if attempt is None:

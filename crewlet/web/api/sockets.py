@@ -18,7 +18,7 @@ type Query = Callable[[str, Any], Awaitable[bytes]]
 
 type Stream = Callable[[WebSocket, Query], Awaitable[None]]
 
-MOST_SOCKETS: Final = 100
+MAX_SOCKETS: Final = 100
 CLOSE_S: Final = 1.0
 NORMAL: Final = 1000
 POLICY_VIOLATION: Final = 1008
@@ -45,8 +45,8 @@ class Sockets:
 
         socket = WebSocket(scope, receive, send_redacted)
         grant = await self._login.grant_of(socket)
-        if self._open >= MOST_SOCKETS:
-            why = f"this node has {MOST_SOCKETS} open streams; close a tab or use another node"
+        if self._open >= MAX_SOCKETS:
+            why = f"this node has {MAX_SOCKETS} open streams; close a tab or use another node"
             raise Refused("too_many", why)
 
         async def query(verb: str, args: Any) -> bytes:

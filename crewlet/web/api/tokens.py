@@ -28,10 +28,10 @@ type Kind = Literal["token", "link", "session", "proxy"]
 SESSION_S: Final = 12 * 3600
 INVITE_S: Final = 24 * 3600
 INVITED_SESSION_S: Final = 30 * 24 * 3600
-MOST_OF_A_PERSON: Final = 100
-"""The limit of one person's tokens, and that of their links and sessions."""
+MAX_PER_PERSON: Final = 100
+"""The most tokens of one person. The same limit applies to their links and sessions together."""
 NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
-MOST_MAKERS: Final = 8
+MAX_TOKEN_CHAIN: Final = 8
 """The longest chain of tokens that made each other. Each request checks all of them."""
 
 _KEPT_EXPIRED: Final = timedelta(minutes=5)
@@ -128,8 +128,10 @@ def _new_secret(name: str) -> str:
 
 def _made_by(maker: Grant, grant: Grant) -> Grant:
     """Return the grant with `maker` added to its makers, and expiring no later than that."""
-    if len(maker.makers) >= MOST_MAKERS:
-        why = f"{maker.name} is at the end of a chain of {MOST_MAKERS} tokens; use an earlier one"
+    if len(maker.makers) >= MAX_TOKEN_CHAIN:
+        why = (
+            f"{maker.name} is at the end of a chain of {MAX_TOKEN_CHAIN} tokens; use an earlier one"
+        )
         raise Refused("forbidden", why)
     until = min(grant.expires_at, maker.expires_at)
     return msgspec.structs.replace(grant, makers=(*maker.makers, maker.id), expires_at=until)
@@ -184,9 +186,9 @@ class Tokens:
 
     async def _check_room(self, holder: Holder) -> None:
         own = [one for one in await self.all() if one.person_id == holder.person_id]
-        if sum(one.kind == "token" for one in own) >= MOST_OF_A_PERSON:
-            why = f"{holder.person} has {MOST_OF_A_PERSON} tokens; `crewlet token revoke` ends one"
-            raise Refused("too_many", why, details={"limit": MOST_OF_A_PERSON})
+        if sum(one.kind == "token" for one in own) >= MAX_PER_PERSON:
+            why = f"{holder.person} has {MAX_PER_PERSON} tokens; `crewlet token revoke` ends one"
+            raise Refused("too_many", why, details={"limit": MAX_PER_PERSON})
 
     async def login_code(
         self,
@@ -205,7 +207,7 @@ class Tokens:
         stale = self._clock.now() - _KEPT_EXPIRED
         logins = [grant for grant in await self.all() if grant.kind != "token"]
         own = [one for one in logins if holder.person_id and one.person_id == holder.person_id]
-        surplus = sorted(own, key=lambda one: one.created_at)[: 1 - MOST_OF_A_PERSON]
+        surplus = sorted(own, key=lambda one: one.created_at)[: 1 - MAX_PER_PERSON]
         for grant in {*surplus, *(one for one in logins if one.expires_at < stale)}:
             await GRANTS.delete(self._store, grant.name)
         user = re.sub(r"[^a-z0-9]+", "-", (holder.person or by).lower()).strip("-")[:32]

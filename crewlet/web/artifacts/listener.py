@@ -122,14 +122,14 @@ def _page_policy(base: str) -> str:
     )
 
 
-async def _presented(rules: str, framed: bool, path: str, data: bytes) -> Response:
-    """Return a file with the security policy `rules`. `framed` says that an iframe asks for it.
+async def _presented(content_policy: str, framed: bool, path: str, data: bytes) -> Response:
+    """Return a file with this content security policy. `framed` says that an iframe asks for it.
 
     Outside a frame, nothing would stop a page from navigating away, so there the file is marked as
     a download. Browsers ignore that mark for a page's scripts, styles and images.
     """
     kind = names.type_of(path)
-    headers = {"content-security-policy": rules, "access-control-allow-origin": "*"}
+    headers = {"content-security-policy": content_policy, "access-control-allow-origin": "*"}
     if not framed:
         headers |= as_attachment(path)
     elif kind == "text/markdown" and len(data) <= RENDERED_BYTES:

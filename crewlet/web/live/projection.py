@@ -25,8 +25,8 @@ DELTA_EVENTS: Final = 40
 SERIES_S: Final = 300
 """The length of the chart of activity, which has one point for each second."""
 
-NEW_SEATS: Final = 100
-SEEN: Final = 4_000
+MAX_UNKNOWN_SEATS: Final = 100
+REMEMBERED_EVENTS: Final = 4_000
 """Event ids that are remembered. A publish that is retried is broadcast twice."""
 MAX_DETAIL: Final = 300
 
@@ -49,8 +49,8 @@ class Projection:
         self._seq = 0
         self._seats = {seat.handle: seat for seat in seats}
         self._changed: dict[str, None] = {}  # seats that changed since the last delta
-        self._stepped: set[str] = set()  # seats with new log entries since the last delta
-        self._turned: set[str] = set()  # seats with a turn's event since the listing began
+        self._new_transcripts: set[str] = set()  # seats with new log entries since the last delta
+        self._had_turn_event: set[str] = set()  # seats with a turn's event since the listing began
         self._stale: dict[str, None] = {}  # seats whose state must be read again
         self._pausing: set[str] = set()  # seats that were paused during a turn
         self._seen: dict[str, None] = {}  # event ids, oldest first
@@ -95,11 +95,11 @@ class Projection:
     def stepped(self, handles: Iterable[str]) -> None:
         """Note that the conversation logs of these seats have new entries.
 
-        Up to NEW_SEATS unknown handles are accepted, because a seat that was just hired writes its
-        first entries before a listing shows it.
+        Up to MAX_UNKNOWN_SEATS unknown handles are accepted, because a seat that was just hired
+        writes its first entries before a listing shows it.
         """
-        room = len(self._seats) + NEW_SEATS - len(self._stepped)
-        self._stepped.update(islice(filter(topics.is_handle, handles), max(0, room)))
+        room = len(self._seats) + MAX_UNKNOWN_SEATS - len(self._new_transcripts)
+        self._new_transcripts.update(islice(filter(topics.is_handle, handles), max(0, room)))
 
     def _move_seat(self, event: Event, row: EventRow) -> None:
         """Change a seat's state by an event, or mark it to be read again.
@@ -112,17 +112,19 @@ class Projection:
         seat = self._seats.get(row.seat)
         if seat is None:
             return
-        at_work = seat.detail.split(", ") if seat.state == "working" else []
-        others = [conversation for conversation in at_work if conversation != row.conversation]
+        conversations = seat.detail.split(", ") if seat.state == "working" else []
+        others = [
+            conversation for conversation in conversations if conversation != row.conversation
+        ]
         if event.type == types.AGENT_TURN_STARTED:
-            self._turn(seat, row, "working", ", ".join([*others, row.conversation]))
-        elif event.type == types.AGENT_TURN_COMPLETED and len(at_work) > 1:
-            self._turn(seat, row, "working", ", ".join(others))
+            self._set_turn_state(seat, row, "working", ", ".join([*others, row.conversation]))
+        elif event.type == types.AGENT_TURN_COMPLETED and len(conversations) > 1:
+            self._set_turn_state(seat, row, "working", ", ".join(others))
             self._stale[seat.handle] = None  # the end of another turn may have been missed
         elif event.type == types.AGENT_TURN_COMPLETED:
             outcome = event.value("outcome", str, "")
             reason = event.value("reason", str, "") if row.failed else ""
-            self._turn(seat, row, "retry" if row.failed else "idle", reason)
+            self._set_turn_state(seat, row, "retry" if row.failed else "idle", reason)
             if outcome != "ack" or seat.handle in self._pausing:
                 self._stale[seat.handle] = None
                 self._pausing.discard(seat.handle)
@@ -131,8 +133,8 @@ class Projection:
             if event.type == types.SEAT_PAUSED and seat.state == "working":
                 self._pausing.add(seat.handle)
 
-    def _turn(self, seat: LiveSeat, row: EventRow, state: str, detail: str) -> None:
-        self._turned.add(seat.handle)
+    def _set_turn_state(self, seat: LiveSeat, row: EventRow, state: str, detail: str) -> None:
+        self._had_turn_event.add(seat.handle)
         changes = {"state": state, "detail": detail[:MAX_DETAIL], "node": row.node or seat.node}
         free = replace(seat, held=False, fix="", why="", advice="", remedies=())
         self._put(replace(free, **changes, since=row.at))
@@ -148,7 +150,7 @@ class Projection:
         """Call before seats are read. Returns those whose holds may have changed."""
         stale = list(self._stale)
         self._stale = {}
-        self._turned.clear()
+        self._had_turn_event.clear()
         return stale
 
     def listed(self, seats: Sequence[LiveSeat], now: datetime, *, whole: bool) -> None:
@@ -169,7 +171,7 @@ class Projection:
         """Combine a seat's known state, `old`, with its state in a listing, `new`."""
         if not whole:
             new = replace(new, waiting=old.waiting, in_flight=old.in_flight, dead=old.dead)
-        if new.handle in self._turned:
+        if new.handle in self._had_turn_event:
             counts = {"waiting": new.waiting, "in_flight": new.in_flight, "dead": new.dead}
             return replace(old, name=new.name, unit=new.unit, **counts)
         if new.since is not None or old.state == "unknown":
@@ -207,8 +209,8 @@ class Projection:
         self._seq += 1
         changed = self._changed
         self._changed = {}
-        stepped = self._stepped
-        self._stepped = set()
+        stepped = self._new_transcripts
+        self._new_transcripts = set()
         arrived = self._arrived
         self._arrived = 0
         seeded = {row.id for row in self._feed} if self._new else ()
@@ -216,8 +218,10 @@ class Projection:
         arrived -= len(self._new) - len(new)
         self._feed = [*self._feed, *new][-FEED:]
         self._new = []
-        if len(self._seen) > 2 * SEEN:
-            self._seen = dict.fromkeys(islice(self._seen, len(self._seen) - SEEN, None))
+        if len(self._seen) > 2 * REMEMBERED_EVENTS:
+            self._seen = dict.fromkeys(
+                islice(self._seen, len(self._seen) - REMEMBERED_EVENTS, None)
+            )
         values: dict[str, Any] = {
             "spend": self._spend,
             "alarms": self.alarms,

@@ -32,32 +32,36 @@ HELD: Final[Mapping[str, tuple[str, str]]] = {
 }
 """The states that hold a seat, each with its description and the command that helps."""
 
-_OF_ADVICE: Final = ("secret.set", "budget.ls")
+_BUTTON_VERBS: Final = ("secret.set", "budget.ls")
 """The verbs in a handler's advice that may become buttons.
 
 No others do, because the advice may quote a provider's text.
 """
 
 
-def with_condition(seat: LiveSeat, found: Condition, *, barred: str = "") -> LiveSeat:
-    """Return the seat with the state, detail and remedies of the condition `found`.
+def with_condition(seat: LiveSeat, condition: Condition, *, barred: str = "") -> LiveSeat:
+    """Return the seat with the state, detail and remedies of the condition `condition`.
 
     `barred` says why no node may run the seat, if none may.
     """
-    if found.code == "absent" and seat.node:
+    if condition.code == "absent" and seat.node:
         return held(seat, "not_here")
-    if found.code == "absent":
+    if condition.code == "absent":
         return held(seat, "unplaceable" if barred else "no_owner", barred)
-    if found.code not in HELD:
-        return replace(seat, state=found.code, detail=found.detail)
-    seat = held(seat, found.code, found.detail, found.hold)
-    if found.code not in HOLDS:
+    if condition.code not in HELD:
+        return replace(seat, state=condition.code, detail=condition.detail)
+    seat = held(seat, condition.code, condition.detail, condition.hold)
+    if condition.code not in HOLDS:
         return seat
-    advised = [one for one in found.remedies if one.verb in _OF_ADVICE]
-    again = remedy("seat", "release", seat.handle, found.code)
+    advised = [one for one in condition.remedies if one.verb in _BUTTON_VERBS]
+    again = remedy("seat", "release", seat.handle, condition.code)
     remedies = {one.command: one for one in (*advised, *seat.remedies, again)}.values()
     return replace(
-        seat, since=found.since, why=found.why, advice=found.advice, remedies=tuple(remedies)
+        seat,
+        since=condition.since,
+        why=condition.why,
+        advice=condition.advice,
+        remedies=tuple(remedies),
     )
 
 

@@ -57,8 +57,8 @@ class Tab:
         self._frames: deque[tuple[str, int]] = deque()  # each frame's text and number of events
         self._queued = asyncio.Event()
         self._writing = asyncio.Lock()
-        self._in_step = False  # whether the next delta continues what the client has
-        self._greeted = False  # whether its first snapshot was queued
+        self._is_in_sync = False  # whether the next delta continues what the client has
+        self._has_first_snapshot = False  # whether its first snapshot was queued
         self._missed: MissedDeltas | None = None
         self._tasks = Tasks()
         self._code: asyncio.Future[int] = asyncio.get_running_loop().create_future()
@@ -81,7 +81,7 @@ class Tab:
 
     def restart(self) -> None:
         """Send a snapshot in place of the next delta."""
-        self._in_step = False
+        self._is_in_sync = False
 
     def offer(
         self, delta: str, events: int, snapshot: Callable[[MissedDeltas | None], str]
@@ -91,26 +91,26 @@ class Tab:
         `events` is the number of events that the delta stands for. `snapshot` encodes one that says
         how much the client has missed.
         """
-        if self._in_step and len(self._frames) < MAX_FRAMES:
+        if self._is_in_sync and len(self._frames) < MAX_FRAMES:
             self._frames.append((delta, events))
         # The client needs a snapshot, but is not taking data yet. It gets one at a later offer.
-        elif self._frames or (self._writing.locked() and not self._in_step):
+        elif self._frames or (self._writing.locked() and not self._is_in_sync):
             dropped = [events, *(count for _, count in self._frames)]
             self._frames.clear()
-            self._in_step = False
-            self._miss(dropped)
+            self._is_in_sync = False
+            self._count_missed(dropped)
         else:
             if self._missed is not None:
-                self._miss([events])
+                self._count_missed([events])
             self._frames.append((snapshot(self._missed), 0))
-            self._in_step = True
-            self._greeted = True
+            self._is_in_sync = True
+            self._has_first_snapshot = True
             self._missed = None
         self._queued.set()
 
-    def _miss(self, dropped: list[int]) -> None:
+    def _count_missed(self, dropped: list[int]) -> None:
         """Count dropped frames, given as the number of events in each, for the next snapshot."""
-        if self._greeted:
+        if self._has_first_snapshot:
             old = self._missed or MissedDeltas(0, 0)
             self._missed = MissedDeltas(old.frames + len(dropped), old.events + sum(dropped))
 

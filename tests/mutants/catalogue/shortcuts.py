@@ -115,4 +115,4 @@ def every_small_write_is_on_the_loop(patch: Patches) -> None:
 @TIER.fault(small("after_a_failed_commit_the_copy_steps_back_and_applies_again"), lines=(690,))
 def a_lost_group_goes_unnoticed(patch: Patches) -> None:
     """The applier keeps its position after a failed commit, so the copy skips those records."""
-    patch.set(Applier, "_step_back", lambda applier, error: None)
+    patch.set(Applier, "_on_group_undone", lambda applier, error: None)

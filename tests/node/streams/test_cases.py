@@ -329,7 +329,7 @@ def test_a_node_asks_at_a_bounded_rate_also_if_the_owner_lets_no_question_wait(
     play, monkeypatch, places
 ):
     asked = []
-    answer = draft_readers.DraftReaders._answer
+    answer = draft_readers.DraftReaders._serve_poll
 
     async def counted(self, body):
         asked.append(body)
@@ -337,7 +337,7 @@ def test_a_node_asks_at_a_bounded_rate_also_if_the_owner_lets_no_question_wait(
         return await answer(self, body)
 
     monkeypatch.setattr(draft_readers, "MAX_WAITING", places)
-    monkeypatch.setattr(draft_readers.DraftReaders, "_answer", counted)
+    monkeypatch.setattr(draft_readers.DraftReaders, "_serve_poll", counted)
 
     async def test(fleet):
         _, reader = await begun(fleet, "far")

@@ -195,7 +195,7 @@ def test_a_listing_of_all_states_omits_no_task_while_its_failed_ones_are_retried
 
 @pytest.mark.certifies(3152)
 def test_a_task_that_fails_while_a_page_is_read_is_on_it(monkeypatch):
-    read = TaskList._dead
+    read = TaskList._failed_tasks
 
     async def test(fleet):
         async def then_fail(self):
@@ -206,7 +206,7 @@ def test_a_task_that_fails_while_a_page_is_read_is_on_it(monkeypatch):
 
         await send(fleet, "work, then fail for good", "a")
         await fleet.tried("a")
-        monkeypatch.setattr(TaskList, "_dead", then_fail)
+        monkeypatch.setattr(TaskList, "_failed_tasks", then_fail)
         assert await ids(fleet) == "a"
 
     play(test, ids=("n1",))

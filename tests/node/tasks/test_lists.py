@@ -153,7 +153,7 @@ def test_a_dead_letter_runs_once_more_however_often_it_is_retried(broker, tmp_pa
 
 @pytest.mark.parametrize(("after", "rest"), [("b", "c"), ("c", "")])
 def test_a_task_that_is_retried_while_a_page_is_read_is_listed_once(monkeypatch, after, rest):
-    read = TaskList._retried
+    read = TaskList._retried_tasks
 
     async def test(fleet):
         async def then_retry(listing):
@@ -165,7 +165,7 @@ def test_a_task_that_is_retried_while_a_page_is_read_is_listed_once(monkeypatch,
         await fleet.verb("seat.pause", handle="dev")
         await send(fleet, "x", "c")
         assert await ids(fleet) == "abc"
-        monkeypatch.setattr(TaskList, "_retried", then_retry)
+        monkeypatch.setattr(TaskList, "_retried_tasks", then_retry)
         assert await ids(fleet, after=after) == rest
 
     play(test, ids=("n1",))

@@ -85,7 +85,7 @@ def play(tmp_path, monkeypatch, test, factor=DAY_S, **options):
         desk = Desk(tmp_path, **options)
         monkeypatch.setattr(clock, "FACTOR", factor)
         speed_up(monkeypatch, desk.clock)
-        monkeypatch.setattr(sweep, "LOOK_S", 0.2)
+        monkeypatch.setattr(sweep, "POLL_S", 0.2)
         async with desk.node:
             await test(desk)
 
@@ -109,7 +109,7 @@ def test_a_finished_reminder_is_forgotten_and_no_restart_runs_it(tmp_path, monke
 
 def test_a_node_that_never_runs_for_a_minute_erases_ended_tasks_as_it_stops(tmp_path, monkeypatch):
     async def test(desk):
-        monkeypatch.setattr(sweep, "LOOK_S", 3600.0)
+        monkeypatch.setattr(sweep, "POLL_S", 3600.0)
         await desk.restart()
         await desk.node.request("desk", "old", id="a")
         await desk.node.send("desk", "open", id="b", delay_s=29 * DAY_S)
@@ -260,7 +260,7 @@ def test_a_start_removes_the_cancelled_timers_that_a_killed_broker_brings_back(
     ids = [f"{number}" for number in range(4)]
 
     async def test(desk):
-        monkeypatch.setattr(sweep, "LOOK_S", DAY_S)  # a sweep would remove them too
+        monkeypatch.setattr(sweep, "POLL_S", DAY_S)  # a sweep would remove them too
         broker = desk.node.broker
         store = broker.store
 

@@ -120,7 +120,7 @@ def test_a_read_that_ran_out_of_time_is_continued_by_the_next(rows_read, monkeyp
 
 
 def test_a_period_with_too_many_groups_is_not_kept(rows_read, monkeypatch):
-    monkeypatch.setattr(spend, "KEPT_GROUPS", 3)
+    monkeypatch.setattr(spend, "MAX_CACHED_GROUPS", 3)
 
     async def test(store):
         assert await store.spend(*WEEK) == await store.spend(*WEEK)

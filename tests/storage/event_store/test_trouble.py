@@ -76,7 +76,7 @@ def test_on_a_full_disk_the_store_gives_way_first_and_is_refilled_later(tmp_path
             await work(node, "two")
             health = node.record.health()
             assert health.state == "full" and "free space" in health.detail and health.dropped >= 3
-            assert [gap.reason for gap in health.gaps] == [writer.GAVE_WAY, writer.FULL]
+            assert [gap.reason for gap in health.gaps] == [writer.DELETED_FOR_SPACE, writer.FULL]
             assert list((tmp_path / "record").glob("*.db")) == [today(node, tmp_path)]
             assert await answers(node) == ["one"]
             with pytest.raises(NotCommitted):

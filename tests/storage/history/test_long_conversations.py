@@ -98,7 +98,7 @@ def counted(events, conversation, since, floor):
 @pytest.mark.certifies(4051)
 @pytest.mark.parametrize("seed", range(3))
 def test_kept_sums_follow_late_events_another_period_and_a_replaced_file(seed, monkeypatch):
-    monkeypatch.setattr(conversation_sums, "LONG_TURNS", 1)
+    monkeypatch.setattr(conversation_sums, "MIN_CACHED_TURNS", 1)
 
     async def main():
         fleet, rng, stored = Fleet(1), random.Random(seed), []

@@ -79,7 +79,7 @@ def test_each_id_is_one_task_with_one_answer_under_faults(monkeypatch):
         return await asyncio.sleep(0.2, turn.turn_id)
 
     monkeypatch.setattr(ids, "_NAMED", re.compile(r"m-\d+"))  # the workload's ids
-    monkeypatch.setattr("crewlet.node.tasks.answers.RECENT", 1)  # as in a busy company
+    monkeypatch.setattr("crewlet.node.tasks.answers.EVENTS_PER_READ", 1)  # as in a busy company
     monkeypatch.setattr(simulation, "CompanySite", RepeatingSite)
     company = parse_company(COMPANY)
     simulation.simulate(company, differently_each_time, seeds=range(3), minutes=2, shrinking=False)

@@ -36,7 +36,7 @@ async def refused(node, headers):
 
 @pytest.mark.real
 def test_a_socket_needs_a_login_and_ends_with_it(monkeypatch, caplog):
-    monkeypatch.setattr("crewlet.web.api.sockets.MOST_SOCKETS", 2)
+    monkeypatch.setattr("crewlet.web.api.sockets.MAX_SOCKETS", 2)
 
     async def test(node):
         url, _, code = (await node.one("dashboard"))["url"].partition("/#code=")

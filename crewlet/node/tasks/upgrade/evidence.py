@@ -29,7 +29,7 @@ from crewlet.node.timer_rows import Timer
 from crewlet.turns.ledger.store import WORKED, Ledger, begun_key, ledger_key
 from crewlet.turns.messages.cancelled import CANCELLED
 
-MOST_PEEKED: Final = 100
+MAX_PEEKED: Final = 100
 
 
 def late_row(timer: Timer) -> TaskRow:
@@ -76,16 +76,18 @@ class EvidenceReader:
                     return True
         return False
 
-    async def completed(self, known: Evidence, timer: Timer, row: Row[TaskRow] | None) -> Evidence:
-        """Return `known` with the task's `row`, and the facts that this kind of timer needs."""
-        known = structs.replace(known, row=None if row is None else row.value)
+    async def completed(
+        self, evidence: Evidence, timer: Timer, row: Row[TaskRow] | None
+    ) -> Evidence:
+        """Return `evidence` with the task's `row`, and the facts that this kind of timer needs."""
+        evidence = structs.replace(evidence, row=None if row is None else row.value)
         if timer.kind == "due":
-            return structs.replace(known, renewed_at=await self._renewed_at(timer, known.row))
-        is_active = not known.is_deleted and not known.is_cancelled
-        is_in_inbox = await self._is_in_inbox(timer, known.row) if is_active else None
+            return structs.replace(evidence, renewed_at=await self._renewed_at(timer, evidence.row))
+        is_active = not evidence.is_deleted and not evidence.is_cancelled
+        is_in_inbox = await self._is_in_inbox(timer, evidence.row) if is_active else None
         may_wait = is_active and is_in_inbox is not False
         return structs.replace(
-            known,
+            evidence,
             is_in_inbox=is_in_inbox,
             has_begun=may_wait and await self._has_begun(timer),
             expired_before_sent=not may_wait and await self._expired_before_sent(timer, row),
@@ -117,7 +119,7 @@ class EvidenceReader:
         async with self._peeking:
             if handle not in self._oldest:
                 inbox = topics.inbox_of(handle)
-                oldest = await self._broker.peek(inbox, MOST_PEEKED)
+                oldest = await self._broker.peek(inbox, MAX_PEEKED)
                 is_whole = not oldest
                 if oldest and isinstance(self._broker, PeeksFurther):
                     is_whole = not await self._broker.peek_after(inbox, oldest[-1].position, 1)

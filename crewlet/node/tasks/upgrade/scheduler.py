@@ -1,6 +1,8 @@
-"""Migration: works out from the lease history until when a scheduler has really run.
+"""Migration: finds the last time at which a scheduler was acting on timers.
 
-A delayed task that was due before then has been released, so its timer is a leftover.
+The scheduler puts each delayed task into its inbox when it is due, and then deletes its timer. So a
+timer that is still stored, although it was due before that time, is a leftover (see returned.py).
+The time comes from the broker's history of the scheduler's lease.
 """
 
 from collections.abc import Sequence
@@ -17,7 +19,7 @@ from crewlet.broker.coordination.store import LEASES, lease_key
 from crewlet.node.tasks.upgrade.returned import LONGEST_BACKLOG
 
 LONG_ABSENCE: Final = timedelta(days=1)
-"""A time without a scheduler that is long enough for an overdue task to have lost its row."""
+"""After this long without a scheduler, an overdue task may have lost its row to the row's TTL."""
 
 
 class LeasePeriod(Struct, frozen=True):
@@ -27,48 +29,50 @@ class LeasePeriod(Struct, frozen=True):
     until: datetime
 
 
-def ran_until(tenures: Sequence[LeasePeriod]) -> datetime | None:
-    """Return the time until which the timers were acted on, or None without a tenure.
+def ran_until(periods: Sequence[LeasePeriod]) -> datetime | None:
+    """Return the time until which timers were acted on, or None if no node had the lease.
 
-    A brief tenure after a long absence does not count: that node may not have worked off the
-    backlog.
+    A short period after a long absence does not count, because that node may have stopped before it
+    had released all overdue tasks.
     """
-    ran = None
-    for one in tenures:
-        is_brief = one.until - one.since < LONGEST_BACKLOG
-        if ran is None or not is_brief or one.since - ran < LONG_ABSENCE:
-            ran = one.until
-    return ran
+    last_run = None
+    for period in periods:
+        is_brief = period.until - period.since < LONGEST_BACKLOG
+        if last_run is None or not is_brief or period.since - last_run < LONG_ABSENCE:
+            last_run = period.until
+    return last_run
 
 
-def awake_until(signs: Sequence[datetime]) -> datetime:
+def awake_until(alive_times: Sequence[datetime]) -> datetime:
     """Return the last time at which a node was surely running.
 
-    `signs` are the times of its session's last renewals and of its end, which are normally seconds
-    apart. A long gap means that the machine slept, and the node may have stopped right after it
-    woke.
+    `alive_times` are the times of its session's last renewals and of its end, which are normally
+    seconds apart. A long gap means that the machine slept, and the node may have stopped right
+    after it woke.
     """
-    gaps = (before for before, after in pairwise(signs) if after - before > LONGEST_BACKLOG)
-    return next(gaps, signs[-1])
+    gaps = (before for before, after in pairwise(alive_times) if after - before > LONGEST_BACKLOG)
+    return next(gaps, alive_times[-1])
 
 
 async def scheduler_ran_until(store: KeepsReplaced) -> datetime | None:
     """Return until when a scheduler has run, or None if none is known. Raises StoreUnavailable."""
     writes = await store.writes(LEASES, lease_key(f"{WORKER}scheduler"))
-    rows = [(lease, one.at) for one in writes if (lease := lease_of(one.entry)) is not None]
-    tenures = []
-    for index, (lease, at) in enumerate(rows):
+    lease_writes = [(lease, one.at) for one in writes if (lease := lease_of(one.entry)) is not None]
+    periods = []
+    for index, (lease, at) in enumerate(lease_writes):
         if not lease.released:
-            ends = [end for row, end in rows[index + 1 : index + 2] if row.released]
+            release_times = [
+                end for row, end in lease_writes[index + 1 : index + 2] if row.released
+            ]
             renewals = await _renewals(store, lease)
-            tenures.append(
-                LeasePeriod(at, max(at, awake_until(sorted([*renewals, *ends]) or [at])))
+            periods.append(
+                LeasePeriod(at, max(at, awake_until(sorted([*renewals, *release_times]) or [at])))
             )
         elif index == 0:  # a release whose acquisition is no longer in the log
-            tenures.append(
+            periods.append(
                 LeasePeriod(at, awake_until(sorted([*await _renewals(store, lease), at])))
             )
-    return ran_until(tenures)
+    return ran_until(periods)
 
 
 async def _renewals(store: KeepsReplaced, lease: Lease) -> list[datetime]:

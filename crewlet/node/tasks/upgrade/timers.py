@@ -71,7 +71,7 @@ class _Repair:
     async def _check(self, entry: Row[Timer], is_deleted: bool) -> None:
         """Gather the evidence on one timer, and remove it unless its task still waits."""
         timer = entry.value
-        known = Evidence(
+        evidence = Evidence(
             kind=timer.kind,
             at=timer.at,
             now=self._now,
@@ -79,10 +79,14 @@ class _Repair:
             is_deleted=is_deleted,
             is_cancelled=await self._reader.is_cancelled(timer, entry.revision),
         )
-        if timer.kind == "due" and timer.at > self._now and not (is_deleted or known.is_cancelled):
+        if (
+            timer.kind == "due"
+            and timer.at > self._now
+            and not (is_deleted or evidence.is_cancelled)
+        ):
             return  # common case: only a cancel ends a task before its time
         row = await task_rows.ROWS.read(self._store, timer.event_id)
-        verdict = verdict_of(await self._reader.completed(known, timer, row))
+        verdict = verdict_of(await self._reader.completed(evidence, timer, row))
         if verdict is Verdict.WAITS:
             return
         if verdict is Verdict.LOST_SEND:

@@ -305,12 +305,12 @@ async def delete(node: NodeParts, args: Delete, caller: Caller) -> Rows:
             f"this deletes all messages of {args.handle}: confirm with --yes {args.handle}",
             exit=2,
         )
-    boxes = [topics.inbox_of, topics.control_of, topics.reflect_of]
+    mailbox_makers = [topics.inbox_of, topics.control_of, topics.reflect_of]
     states = {state.mailbox: state for state in await node.broker.list(topics.AGENT)}
     await _detach(node, args.handle)
     lost = 0  # messages
     deleted = []
-    for mailbox in (box(args.handle) for box in boxes):
+    for mailbox in (mailbox_of(args.handle) for mailbox_of in mailbox_makers):
         if state := states.get(mailbox):
             lost += state.waiting + state.in_flight
         deleted.append(await node.broker.delete(mailbox))
@@ -331,14 +331,14 @@ async def delete(node: NodeParts, args: Delete, caller: Caller) -> Rows:
 async def retire(node: NodeParts, args: Delete, caller: Caller) -> Rows:
     """Delete a removed seat with all that it holds."""
     handle = args.handle
-    known = await removed_record(node, handle)
-    if known is None:
+    entry = await removed_record(node, handle)
+    if entry is None:
         agent_seat(node, handle)
         raise Refused("not_so", f"{handle} is in the company: remove its role first, and apply")
-    if known.record.state == "retired":
+    if entry.record.state == "retired":
         yield _done(node, handle, False, "it is retired already")
         return
-    seat = await node.removed.of(handle, known.record)
+    seat = await node.removed.of(handle, entry.record)
     if args.yes != handle:
         why = f"this deletes all that {handle} holds: confirm with --yes {handle}"
         raise Refused("unconfirmed", why, exit=2)

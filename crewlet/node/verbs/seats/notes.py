@@ -80,8 +80,8 @@ async def tell(node: NodeParts, args: Tell, caller: Caller) -> Rows:
     consents = consents_among(node.features.provides)
     await consents.touch_turn(running.turn_id, "seat.tell", caller.user, outcome_event_id(note))
     await consents.touch_named(args.text, caller.user, outcome_event_id(note), running.conversation)
-    stored = next(one for one in node.features.provides if isinstance(one, SavedNotes))
-    await stored.add(handle, SavedNote(running.triggers, note, running.turn_id))
+    saved_notes = next(one for one in node.features.provides if isinstance(one, SavedNotes))
+    await saved_notes.add(handle, SavedNote(running.triggers, note, running.turn_id))
     # The note is stored first. If the turn cannot take it, the stored copy is removed again.
     if context.over or not context.notes(node.queue, node.clock, seat.agent_id).add(note):
         await forget_note(node.broker.store, handle, note.id)

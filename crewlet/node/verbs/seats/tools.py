@@ -83,9 +83,9 @@ VERBS: Final = Verbs[NodeParts]()
 async def ls(node: NodeParts, args: ListTools, caller: Caller) -> Rows:
     """Yield the tools, and a row with `problem` for each note, warning and error."""
     servers = agent_seat(node, args.handle).tools
-    for tool, _ in (own := await _own_tools(node, args.handle)).values():
-        yield _own_row(tool)
-    if not servers and not own:
+    for tool, _ in (builtin := await _builtin_tools(node, args.handle)).values():
+        yield _builtin_row(tool)
+    if not servers and not builtin:
         yield _problem("", "warning", f"{args.handle} has no `tools:` in the company file")
     scope = await _scope(node, args.handle)
     listings = await asyncio.gather(
@@ -111,7 +111,7 @@ async def ls(node: NodeParts, args: ListTools, caller: Caller) -> Rows:
         for level, text in _findings(_toolbox(node), spec, listing):
             yield _problem(spec.name, level, f"{spec.name}: {text}")
     try:
-        total = len(own) + len(by_name(offers)) + offer.LOOP_TOOLS
+        total = len(builtin) + len(by_name(offers)) + offer.LOOP_TOOLS
     except ToolsUnavailable as error:
         yield _problem("", "error", _with_fix(error))
     else:
@@ -149,9 +149,9 @@ def _findings(
 
 @VERBS.add("tools.show", OneTool, where="owner", follows=True, counts_as="harmless")
 async def show(node: NodeParts, args: OneTool, caller: Caller) -> Rows:
-    if (own := (await _own_tools(node, args.handle)).get(args.tool)) is not None:
-        own_tool, _ = own
-        yield {**_own_row(own_tool), "parameters": own_tool.parameters}
+    if (builtin := (await _builtin_tools(node, args.handle)).get(args.tool)) is not None:
+        own_tool, _ = builtin
+        yield {**_builtin_row(own_tool), "parameters": own_tool.parameters}
         return
     offered = await _find(node, args.handle, args.tool)
     tool = offered.tool
@@ -174,7 +174,7 @@ async def show(node: NodeParts, args: OneTool, caller: Caller) -> Rows:
     counts_as="harmless",
 )
 async def call(node: NodeParts, args: CallTool, caller: Caller) -> Rows:
-    if (own := (await _own_tools(node, args.handle)).get(args.tool)) is None:
+    if (builtin := (await _builtin_tools(node, args.handle)).get(args.tool)) is None:
         offered = await _find(node, args.handle, args.tool)
         name = offered.tool.name
         if offered.tool.approve and not args.yes:
@@ -183,7 +183,7 @@ async def call(node: NodeParts, args: CallTool, caller: Caller) -> Rows:
         log.warning("tool_called_by_operator", seat=args.handle, tool=name, actor=caller.user)
         result = await _call_server(node, args, offered)
     else:
-        tool, source = own
+        tool, source = builtin
         name = tool.name
         if tool.writes:
             instead = (
@@ -225,7 +225,7 @@ _FOR_PEOPLE: Final[Mapping[str, Any]] = {"where": "owner", "follows": True, "peo
 @VERBS.add("tools.authorize", StartLogin, counts_as="harmless", **_FOR_PEOPLE)
 async def authorize(node: NodeParts, args: StartLogin, caller: Caller) -> Rows:
     """Yield the URL that a person must open, and the `state` with which the browser returns."""
-    spec = _with_login(node, args)
+    spec = _server_with_login(node, args)
     with _refusing(spec):
         request = await (await _toolbox(node).credentials.logins()).start(spec, args.port)
     yield {"url": request.url, "state": request.state}
@@ -233,7 +233,7 @@ async def authorize(node: NodeParts, args: StartLogin, caller: Caller) -> Rows:
 
 @VERBS.add("tools.login", FinishLogin, target=the_handle, counts_as="harmless", **_FOR_PEOPLE)
 async def login(node: NodeParts, args: FinishLogin, caller: Caller) -> Rows:
-    spec = _with_login(node, args)
+    spec = _server_with_login(node, args)
     with _refusing(spec):
         scopes = await (await _toolbox(node).credentials.logins()).finish(spec, args.callback)
     _toolbox(node).listings.of(spec.address).expire()  # another account may see other tools
@@ -242,14 +242,14 @@ async def login(node: NodeParts, args: FinishLogin, caller: Caller) -> Rows:
 
 @VERBS.add("tools.logout", OneServer, target=the_handle, counts_as="harmless", **_FOR_PEOPLE)
 async def logout(node: NodeParts, args: OneServer, caller: Caller) -> Rows:
-    spec = _with_login(node, args)
+    spec = _server_with_login(node, args)
     with _refusing(spec):
         revoked = await (await _toolbox(node).credentials.logins()).end(spec)
     _toolbox(node).listings.of(spec.address).expire()
     yield {"server": spec.name, "revoked": revoked}
 
 
-def _with_login(node: NodeParts, args: OneServer) -> ToolServerSpec:
+def _server_with_login(node: NodeParts, args: OneServer) -> ToolServerSpec:
     """Return the seat's server of that name. Raises Refused unless it has an OAuth login."""
     servers = {spec.name: spec for spec in agent_seat(node, args.handle).tools}
     if (spec := servers.get(args.server)) is None:
@@ -292,7 +292,7 @@ async def _find(node: NodeParts, handle: str, name: str) -> OfferedTool:
     if named:
         names = " or ".join(each.tool.name for each in named)
         raise Refused("ambiguous_tool", f"several servers have this tool; write {names}")
-    known = [*offered, *await _own_tools(node, handle)]
+    known = [*offered, *await _builtin_tools(node, handle)]
     raise Refused(
         "unknown_tool",
         f"{handle} is offered no tool {name[:SHOWN]!r} (`crewlet tools ls {handle} --all` "
@@ -300,7 +300,7 @@ async def _find(node: NodeParts, handle: str, name: str) -> OfferedTool:
     )
 
 
-async def _own_tools(node: NodeParts, handle: str) -> Mapping[str, tuple[Tool, ToolSource]]:
+async def _builtin_tools(node: NodeParts, handle: str) -> Mapping[str, tuple[Tool, ToolSource]]:
     """Return the seat's tools that come from no MCP server, by name, each with its source."""
     turn = stand_in(node, handle)
     sources = (one for one in node.agents.tool_sources if not isinstance(one, Toolbox))
@@ -346,7 +346,7 @@ def _row(spec: ToolServerSpec, name: str, description: str, tool: Tool | None) -
     }
 
 
-def _own_row(tool: Tool) -> dict[str, Any]:
+def _builtin_row(tool: Tool) -> dict[str, Any]:
     """The row of a tool that has no server."""
     return {
         "tool": tool.name,

@@ -39,14 +39,14 @@ VERBS: Final = Verbs[NodeParts]()
     tool_args={"handle": "The seat's handle."},
 )
 async def why(node: NodeParts, args: OfSeat, caller: Caller) -> Rows:
-    if (gone := await _gone(node, args.handle)) is not None:
+    if (gone := await _removed_reason(node, args.handle)) is not None:
         yield gone
         return
     for reason in reasons(await _facts(node, agent_seat(node, args.handle))):
         yield reason
 
 
-async def _gone(node: NodeParts, handle: str) -> Reason | None:
+async def _removed_reason(node: NodeParts, handle: str) -> Reason | None:
     """Return the reason for a seat that was removed from the company; None for any other."""
     try:
         if (known := await removed_record(node, handle)) is None:
@@ -150,10 +150,10 @@ async def _with_broker_facts(node: NodeParts, facts: Facts) -> Facts:
 
 async def _with_backlog(node: NodeParts, facts: Facts) -> ReflectMailboxState:
     """Add to the facts about reflections how many turns wait, and for how long."""
-    box = topics.reflect_of(facts.handle)
-    if not (oldest := await node.broker.peek(box, 1)):
+    mailbox = topics.reflect_of(facts.handle)
+    if not (oldest := await node.broker.peek(mailbox, 1)):
         return facts.reflecting
-    states = [state for state in await node.broker.list(box.topic) if state.mailbox == box]
+    states = [state for state in await node.broker.list(mailbox.topic) if state.mailbox == mailbox]
     return msgspec.structs.replace(
         facts.reflecting,
         turns=sum(state.waiting + state.in_flight for state in states),

@@ -34,13 +34,13 @@ from crewlet.turns.runs.active import RUN
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 from crewlet.turns.stages import NO_HANDLER
 
-KNOWN: Final = 10
+MAX_LISTED_NODES: Final = 10
 """Maximum number of nodes that a reason lists."""
 
-LONG_S: Final = 10.0
+SLOW_REFLECTION_S: Final = 10.0
 """A reflection that has run or waited this long is worth a reason."""
 
-_REQUESTS: Final = {"approval": "approval", "question": "question", "loop": "loop_guard"}
+_REQUEST_CODES: Final = {"approval": "approval", "question": "question", "loop": "loop_guard"}
 """The code of the reason for each kind of request that waits for a person."""
 
 
@@ -180,7 +180,7 @@ def _revision(facts: Facts) -> Iterator[Reason]:
 def _owner(facts: Facts) -> Iterator[Reason]:
     """Yield a reason if the seat has no owner, a silent one, or has not yet started here."""
     if facts.owner is None and facts.barred:
-        why_not = "; ".join(facts.barred[:KNOWN])
+        why_not = "; ".join(facts.barred[:MAX_LISTED_NODES])
         hint = (
             "`crewlet node undrain`, `crewlet node label`, or its `placement` in the company file"
         )
@@ -210,7 +210,7 @@ def _attachment(facts: Facts) -> Iterator[Reason]:
         yield Reason("no_mailbox", f"it has no mailbox: `crewlet seat attach {facts.handle}`")
 
 
-def _turn(facts: Facts) -> Iterator[Reason]:
+def _stuck_turns(facts: Facts) -> Iterator[Reason]:
     """Yield a reason for each turn that is overdue."""
     for turn in (one for one in facts.turns if one.overdue):
         since = f"{turn.started_at:%Y-%m-%d %H:%M:%S} UTC"
@@ -278,7 +278,7 @@ def _hold(facts: Facts, hold: str) -> Reason:
                 "provider", f"{text}; to try now: `crewlet seat release {handle} {argument(hold)}`"
             )
         case _ if hold == RUN:
-            return Reason("run", _running(facts))
+            return Reason("run", _holding_run_text(facts))
         case _ if hold == NO_HANDLER:
             return Reason(
                 "no_handler",
@@ -288,28 +288,28 @@ def _hold(facts: Facts, hold: str) -> Reason:
             return Reason("held", f"it is held: `crewlet seat release {handle} {argument(hold)}`")
 
 
-def _running(facts: Facts) -> str:
+def _holding_run_text(facts: Facts) -> str:
     """Describe the oldest run that holds the seat, and count the others."""
     handle = facts.handle
     runs = [run for run in facts.runs if run.holds_inbox]
     if not runs:
         return f"a run holds it: `crewlet run ls {handle}`"
-    first = runs[0]
+    oldest = runs[0]
     more = f", and {len(runs) - 1} more: `crewlet run ls {handle}`" if len(runs) > 1 else ""
-    command = "take" if first.state is RunState.RESUMING else "show"
-    what = "an answer waits to be taken" if first.state is RunState.RESUMING else "still running"
-    since = f"{first.opened_at:%Y-%m-%d %H:%M:%S} UTC"
-    hint = f"`crewlet run {command} {handle} {argument(first.run_id)}`"
-    return f"run {first.run_id} holds it since {since}, {what}: {hint}{more}"
+    command = "take" if oldest.state is RunState.RESUMING else "show"
+    what = "an answer waits to be taken" if oldest.state is RunState.RESUMING else "still running"
+    since = f"{oldest.opened_at:%Y-%m-%d %H:%M:%S} UTC"
+    hint = f"`crewlet run {command} {handle} {argument(oldest.run_id)}`"
+    return f"run {oldest.run_id} holds it since {since}, {what}: {hint}{more}"
 
 
 def _erasures(facts: Facts) -> Iterator[Reason]:
     """Name the oldest erasure that messages wait for, and count the others."""
-    if first := min(facts.erasures, key=lambda one: one.at, default=None):
+    if oldest := min(facts.erasures, key=lambda one: one.at, default=None):
         more = f", and for {len(facts.erasures) - 1} more" if len(facts.erasures) > 1 else ""
-        since = f"begun at {first.at:%Y-%m-%d %H:%M:%S} UTC"
+        since = f"begun at {oldest.at:%Y-%m-%d %H:%M:%S} UTC"
         after = "it ends by itself, and waiting uses no attempt"
-        yield Reason("erasure", f"messages wait for {first.title}, {since}{more}; {after}")
+        yield Reason("erasure", f"messages wait for {oldest.title}, {since}{more}; {after}")
 
 
 def _pace(facts: Facts) -> Iterator[Reason]:
@@ -393,13 +393,15 @@ def _people(facts: Facts) -> Iterator[Reason]:
         )
         action = request and action_of(request.tool, request.arguments)
         text = f"it waits {since} for {waits_for(run)} {what} {action or question.text}"
-        yield Reason(_REQUESTS[kind], f"{text} (`{command_of(kind, run.run_id)}`){notice_failure}")
+        yield Reason(
+            _REQUEST_CODES[kind], f"{text} (`{command_of(kind, run.run_id)}`){notice_failure}"
+        )
     for row in facts.questions:
         text = f"it waits on {row.id} for {' or '.join(row.people)} to answer: {row.text}"
         yield Reason("question", f"{text} (`{command_of('question', row.id)}`)")
 
 
-def _mail(facts: Facts) -> Iterator[Reason]:
+def _waiting_messages(facts: Facts) -> Iterator[Reason]:
     if facts.oldest is None:
         return
     total = facts.mail.waiting + facts.mail.in_flight if facts.mail else 1
@@ -409,7 +411,7 @@ def _mail(facts: Facts) -> Iterator[Reason]:
     yield Reason("mail", f"its mailbox: {mail} {tried}is {facts.oldest_s:.0f} s old")
 
 
-def _asked(facts: Facts) -> Iterator[Reason]:
+def _open_questions(facts: Facts) -> Iterator[Reason]:
     """Yield a reason for each question to another agent that is not answered yet."""
     for one in facts.asked:
         yield Reason(
@@ -419,7 +421,7 @@ def _asked(facts: Facts) -> Iterator[Reason]:
         )
 
 
-def _dead(facts: Facts) -> Iterator[Reason]:
+def _dead_letters(facts: Facts) -> Iterator[Reason]:
     if (last := facts.last_dead) is not None:
         yield Reason(
             "dead_letters",
@@ -440,7 +442,7 @@ def _reflection(facts: Facts) -> Iterator[Reason]:
     reflecting = facts.reflecting
     running = reflecting.running
     is_leaving = facts.box is not None and facts.box.paused
-    if running is None or (reflecting.running_s < LONG_S and not is_leaving):
+    if running is None or (reflecting.running_s < SLOW_REFLECTION_S and not is_leaving):
         return
     text = f"{running} has run for {reflecting.running_s:.0f} s"
     if is_leaving and running.function:
@@ -459,7 +461,7 @@ def _unreflected(facts: Facts) -> Iterator[Reason]:
     only_running_one = reflecting.turns == 1 and reflecting.running is not None
     if not reflecting.turns:
         return
-    if not reflecting.failure and (only_running_one or reflecting.oldest_s < LONG_S):
+    if not reflecting.failure and (only_running_one or reflecting.oldest_s < SLOW_REFLECTION_S):
         return
     age = f"the oldest is {reflecting.oldest_s:.0f} s old"
     parts = [f"it has {counted(reflecting.turns, 'finished turn')} to reflect on, {age}"]
@@ -478,7 +480,7 @@ RULES: Final[tuple[Rule, ...]] = (
     _revision,
     _owner,
     _attachment,
-    _turn,
+    _stuck_turns,
     _holds,
     _erasures,
     _pace,
@@ -487,9 +489,9 @@ RULES: Final[tuple[Rule, ...]] = (
     _people,
     _loop,
     _retries,
-    _mail,
-    _asked,
-    _dead,
+    _waiting_messages,
+    _open_questions,
+    _dead_letters,
 )
 
 

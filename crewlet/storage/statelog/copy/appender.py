@@ -56,7 +56,9 @@ class Appender:
         """Return a position at or after each record that was stored before this call."""
         reader: asyncio.Future[Offset | Refuse] = asyncio.get_running_loop().create_future()
         if self._barriers.join(reader):
-            self._task = asyncio.create_task(self._fly(), name=f"barriers of {self._domain.name}")
+            self._task = asyncio.create_task(
+                self._append_for_waiting_readers(), name=f"barriers of {self._domain.name}"
+            )
         return await reader
 
     async def lack_of_room(self, subject: str, body: bytes) -> Refuse | None:
@@ -87,7 +89,7 @@ class Appender:
             return None
         return Refuse("log_full", f"it holds {progress.log_bytes} bytes and takes {ceiling}")
 
-    async def _fly(self) -> None:
+    async def _append_for_waiting_readers(self) -> None:
         """Append a barrier for each group of waiting readers, until none waits."""
         while readers := self._barriers.depart():
             self._in_flight = readers

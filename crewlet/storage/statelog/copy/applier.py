@@ -67,7 +67,7 @@ LAST_RETRY_S: Final = 5.0
 STALLED_S: Final = 60.0
 """How long a commit may take, or local errors may last, before the copy counts as stalled."""
 
-QUICK_FOLLOWS: Final = 10
+MAX_QUICK_FOLLOWS: Final = 10
 """If this many followers are started within FIRST_RETRY_S, the last one waits that long."""
 
 SILENCE_S: Final = 10.0
@@ -112,29 +112,29 @@ class Applier:
         self._position = self.checkpoint.position
         self._end: transaction.End | None = None
         self._before_group = self.checkpoint
-        store.on_undone = self._step_back
+        store.on_undone = self._on_group_undone
         self._waiters = Waiters()
         self._watched: dict[str, list[list[Outcome]]] = {}
         self._work = asyncio.Event()
         self._committing = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
         self._follower: Follower | None = None
-        self._paused = self._loaded = self._tried = self._stopped = False
+        self._paused = self._loaded = self._has_tried_once = self._stopped = False
         # Where the log began at the last check, and below which sequence the wakes are deleted.
         self._checked_first = self._wakes_floor = 0
         # Each is empty, or says why the copy cannot go on. `_halted`: a gate cannot be read.
         # `_foreign`: the log continues another node's copy.
         self._wrong_stream = self._halted = self._foreign = self._problem = self._corrupt = ""
-        self._warned = ""
+        self._logged_problem = ""
         self._failing_since: float | None = None
         self._busy_since: float | None = None
         self._silent_since: float | None = None
-        self._follows: deque[float] = deque(maxlen=QUICK_FOLLOWS)
+        self._follow_start_times: deque[float] = deque(maxlen=MAX_QUICK_FOLLOWS)
 
     async def start(self, within_s: float) -> None:
         """Return after the first attempt to open the file and follow the log."""
         self._task = asyncio.create_task(self._run(), name=f"applier of {self._domain.name}")
-        await self._waiters.until(lambda: self._tried, within_s)
+        await self._waiters.until(lambda: self._has_tried_once, within_s)
 
     async def stop(self) -> None:
         if self._stopped:
@@ -286,15 +286,15 @@ class Applier:
         while True:
             self._work.clear()
             try:
-                moved = await self._step()
+                has_finished = await self._step()
                 self._failing_since = None
             except Exception as error:
-                self._failed(error)
-                moved = False
-            if not self._tried:
-                self._tried = True
+                self._note_failure(error)
+                has_finished = False
+            if not self._has_tried_once:
+                self._has_tried_once = True
                 self._waiters.check()
-            if moved:
+            if has_finished:
                 waits = backoff.waits()
                 self._problem = ""
                 await self._work.wait()
@@ -332,21 +332,21 @@ class Applier:
                 self._migration = None
         self._work.set()
 
-    def _failed(self, error: Exception) -> None:
+    def _note_failure(self, error: Exception) -> None:
         """Log a new problem once. An error that a peer caused does not count towards `stalled`."""
         problem = str(error) or type(error).__name__
-        of_peer = isinstance(error, CrewletError) and error.blame == "peer"
+        is_peers_fault = isinstance(error, CrewletError) and error.blame == "peer"
         if not self._problem:
-            self._warned = ""
-        if problem != self._warned and not is_brief(error):
-            self._warned = problem
+            self._logged_problem = ""
+        if problem != self._logged_problem and not is_brief(error):
+            self._logged_problem = problem
             expected = isinstance(error, (CrewletError, *transaction.FAULTS))
             name = self._domain.name
             log.warning("state_log_retrying", domain=name, problem=problem, exc_info=not expected)
         self._problem = problem
         if is_corrupt(error):
             self._corrupt = problem
-        elif self._failing_since is None and not of_peer:
+        elif self._failing_since is None and not is_peers_fault:
             self._failing_since = self._clock.monotonic()
 
     async def _open(self) -> None:
@@ -396,8 +396,11 @@ class Applier:
     async def _follow(self) -> bool:
         """Check the log and start a follower. Return False if a retry should wait for a backoff."""
         now = self._clock.monotonic()
-        self._follows.append(now)
-        if len(self._follows) == QUICK_FOLLOWS and now - self._follows[0] < FIRST_RETRY_S:
+        self._follow_start_times.append(now)
+        if (
+            len(self._follow_start_times) == MAX_QUICK_FOLLOWS
+            and now - self._follow_start_times[0] < FIRST_RETRY_S
+        ):
             await asyncio.sleep(FIRST_RETRY_S)
         epoch = self.progress.epoch
         try:
@@ -427,7 +430,7 @@ class Applier:
             self._follower = await self._logs.follow(
                 self._domain.stream,
                 self.checkpoint.seq,
-                lambda entries, pending: self._heard(epoch, entries, pending),
+                lambda entries, pending: self._on_records(epoch, entries, pending),
                 lambda: self.doubt() if epoch == self.progress.epoch else None,
             )
             unchanged = await self._is_log_unchanged()
@@ -458,7 +461,7 @@ class Applier:
             with contextlib.suppress(LogError):
                 await follower.close()
 
-    def _heard(self, epoch: int, entries: Sequence[LogEntry], pending: int) -> None:
+    def _on_records(self, epoch: int, entries: Sequence[LogEntry], pending: int) -> None:
         """Queue the records that the follower of `epoch` delivered, unless it was dropped."""
         if epoch != self.progress.epoch:
             return
@@ -466,12 +469,12 @@ class Applier:
         if not self.progress.hear(entries, pending, self._clock.monotonic()):
             self.doubt()
             return
-        self._regulate()
+        self._apply_backpressure()
         self._waiters.check()
         if self.progress.waiting or self.progress.gaps:
             self._work.set()
 
-    def _regulate(self) -> None:
+    def _apply_backpressure(self) -> None:
         """Pause the follower when the queue is full, and resume it when the queue is half empty."""
         load = max(
             len(self.progress.waiting) / MAX_WAITING,
@@ -533,18 +536,18 @@ class Applier:
             self._failing_since = None
             if epoch == self.progress.epoch and not batch.halted and not batch.foreign:
                 self.progress.commit(batch.records, monotonic() - began)
-                self._regulate()
+                self._apply_backpressure()
             else:
                 self.progress.restart(batch.checkpoint.seq)
                 self._work.set()
             self._publish(batch)
 
-    def _step_back(self, error: Exception) -> None:
+    def _on_group_undone(self, error: Exception) -> None:
         """Go back to the checkpoint before a group of writes whose shared commit failed.
 
         The next follower delivers their records again.
         """
-        self._failed(error)
+        self._note_failure(error)
         self.progress.restart(self._before_group.seq)
         self._publish(Batch(checkpoint=self._before_group))
         self._work.set()

@@ -83,10 +83,10 @@ def operation(command: Command[Any], args: Any, by: Author, op_id: str) -> Opera
     defaults = args.__struct_defaults__
     required = (UNSET,) * (len(names) - len(defaults))
     fields = zip(names, msgspec.structs.astuple(args), required + defaults, strict=True)
-    given = {
+    explicit_args = {
         name: value for name, value, default in fields if value != default and value is not UNSET
     }
-    digest = hashlib.blake2b(_ENCODER.encode((command.name, given)), digest_size=8)
+    digest = hashlib.blake2b(_ENCODER.encode((command.name, explicit_args)), digest_size=8)
     return Operation(command, args, by, op_id, digest.hexdigest())
 
 
@@ -116,8 +116,8 @@ def decide(
     `paths` is the command's scope, if this transaction has read it. Raises Rejected and
     WriteRefused.
     """
-    if (known := recall(tables, domain.stream, op)) is not None:
-        return known
+    if (earlier_result := recall(tables, domain.stream, op)) is not None:
+        return earlier_result
     generation, seq, retained = schema.head(tables)
     draft: Draft | Unchanged | Rejected
     try:

@@ -49,7 +49,7 @@ FAULTS: Final = (
 )
 """Errors of the machine. Any other error of a domain's function is blamed on the record."""
 
-_ALONE: Final = ("BEGIN IMMEDIATE", "COMMIT", "ROLLBACK")
+_TOP_LEVEL: Final = ("BEGIN IMMEDIATE", "COMMIT", "ROLLBACK")
 _NESTED: Final = ("SAVEPOINT batch", "RELEASE batch", "ROLLBACK TO batch; RELEASE batch")
 """The SQL to begin, commit and roll back a batch: on its own, or inside an open transaction."""
 
@@ -61,7 +61,7 @@ _RAISE_OFFSET: Final = (
 
 
 class Outcome(Struct, frozen=True):
-    """What became of one record. `entry` is its result, for the verdicts `apply` and `copy`."""
+    """The verdict on one record. `entry` is its result, for the verdicts `apply` and `copy`."""
 
     op: str
     offset: Offset
@@ -119,10 +119,10 @@ def apply_batch(
     checkpoint and the evictions are taken from it and not read again.
     """
 
-    def run(fold: BatchApplier) -> None:
+    def run(applier: BatchApplier) -> None:
         limit = db.total_changes() + MAX_ROWS
         for entry in entries:
-            if not fold.take(entry) or db.total_changes() >= limit or is_late():
+            if not applier.take(entry) or db.total_changes() >= limit or is_late():
                 break
 
     return _transaction(db, domain, run, last)
@@ -142,16 +142,16 @@ def _transaction(
     record.
     """
     is_nested = db.in_transaction
-    begin, commit, rollback = _NESTED if is_nested else _ALONE
+    begin, commit, rollback = _NESTED if is_nested else _TOP_LEVEL
     failures: dict[Offset, Exception] = {}
     # No savepoints at first: they cost a seventh of a batch, and few records need to be undone.
     savepoints = False
     while True:
         db.execute(begin)
         try:
-            fold = BatchApplier(db, domain, failures, last, savepoints=savepoints)
-            run(fold)
-            batch = fold.finish()
+            applier = BatchApplier(db, domain, failures, last, savepoints=savepoints)
+            run(applier)
+            batch = applier.finish()
             db.execute(commit)
             return batch
         except BaseException as error:
@@ -197,9 +197,9 @@ class BatchApplier:
         self._offset: Offset = (start.generation, start.seq)
         self._at_us = start.at_us
         self._retained = start.retained
-        self._gated = False
+        self._has_gate_record = False
         """Whether a record has evicted or readmitted a node, or opened a generation."""
-        # The latest mark of each subject and of each path in this batch. `finish` stores them.
+        # The last offset of each subject and each path in this batch. `finish` stores them.
         self._on_log: dict[str, Offset] = {}
         self._touched: dict[str, Offset] = {}
 
@@ -209,7 +209,7 @@ class BatchApplier:
         if entry.seq <= self._offset[1]:
             self._batch.records += 1
             return True
-        offset = self._judge(entry, (self._offset[0], entry.seq), again=False)
+        offset = self._judge(entry, (self._offset[0], entry.seq), is_retry=False)
         if offset is None:
             return False
         if entry.at_us // verdicts.HOUR_US != self._at_us // verdicts.HOUR_US:
@@ -229,7 +229,7 @@ class BatchApplier:
                 " RETURNING subject, body, at_us",
                 offset,
             )
-            self._judge(LogEntry(offset[1], subject, body, at_us), offset, again=True)
+            self._judge(LogEntry(offset[1], subject, body, at_us), offset, is_retry=True)
             self._batch.outcomes.clear()  # their writers have long been answered
         self._forget(self._at_us)
 
@@ -243,17 +243,22 @@ class BatchApplier:
             (*self._offset, self._at_us, self._retained),
         )
         start = self._batch.checkpoint
-        if self._gated or self._retained or start.retained or self._offset[0] != start.generation:
+        if (
+            self._has_gate_record
+            or self._retained
+            or start.retained
+            or self._offset[0] != start.generation
+        ):
             self._batch.checkpoint = schema.checkpoint(self._tables)
         else:
             self._batch.checkpoint = replace(start, seq=self._offset[1], at_us=self._at_us)
         self._batch.end = End(self._db.total_changes(), self._batch.checkpoint, self._evictions)
         return self._batch
 
-    def _judge(self, entry: LogEntry, offset: Offset, *, again: bool) -> Offset | None:
+    def _judge(self, entry: LogEntry, offset: Offset, *, is_retry: bool) -> Offset | None:
         """Apply, retain or drop a record, as `verdicts.judge` says.
 
-        Return its offset, or None if the applier must stop at it. `again` is True for a retained
+        Return its offset, or None if the applier must stop at it. `is_retry` is True for a retained
         record that is tried again. That cannot stop the applier, whose checkpoint is already past
         it.
         """
@@ -263,26 +268,33 @@ class BatchApplier:
             return offset
         if record is None:
             return self._retain(entry, offset, None, "its envelope cannot be read")
-        own = own_records.body_of(record) if record.kind in own_records.KINDS else None
-        facts = self._facts(record, own, offset, entry.at_us)
+        own_body = own_records.body_of(record) if record.kind in own_records.KINDS else None
+        facts = self._facts(record, own_body, offset, entry.at_us)
         verdict = verdicts.judge(record, facts)
         # A new generation is never just dropped like another record. Its writer goes on in that
         # generation anyway, so this copy either follows or stops.
-        if isinstance(own, Generation) and own.generation > offset[0] and verdict != "halt":
-            if verdict == "apply" and own.after == self._offset:
-                offset = (own.generation, entry.seq)
+        if (
+            isinstance(own_body, Generation)
+            and own_body.generation > offset[0]
+            and verdict != "halt"
+        ):
+            if verdict == "apply" and own_body.after == self._offset:
+                offset = (own_body.generation, entry.seq)
             else:
                 verdict = "foreign"
         if verdict in ("halt", "foreign"):
-            if again:
+            if is_retry:
                 return self._retain(entry, offset, None, "it is a gate that cannot be applied")
-            self._stop(record, offset, verdict)
+            self._note_stop(record, offset, verdict)
             return None
         ledger = facts.ledger if verdict == "copy" else None
         if verdicts.is_retained(record, verdict, facts):
             reason = "it follows a retained record" if facts.readable else f"version {record.v}"
             self._retain(entry, offset, record, reason)
-        elif verdict == "apply" and (ledger := self._run(record, own, offset, entry.at_us)) is None:
+        elif (
+            verdict == "apply"
+            and (ledger := self._apply_and_record(record, own_body, offset, entry.at_us)) is None
+        ):
             error = self._batch.failures[offset]
             self._retain(entry, offset, record, f"applying it raised {type(error).__name__}")
             verdict = "retain"
@@ -295,7 +307,7 @@ class BatchApplier:
         return offset
 
     def _facts(
-        self, record: Envelope, own: own_records.Body | None, offset: Offset, at_us: int
+        self, record: Envelope, own_body: own_records.Body | None, offset: Offset, at_us: int
     ) -> Facts:
         """Read from the copy what `verdicts.judge` needs to know about this record."""
         tables = self._tables
@@ -307,7 +319,7 @@ class BatchApplier:
             at_us=at_us,
             abandoned=record.gen < offset[0] and self._is_abandoned(record.gen),
             deleted=deleted is not None and deleted < offset,
-            readable=own is not None if is_own else record.v <= self._domain.version,
+            readable=own_body is not None if is_own else record.v <= self._domain.version,
             gate=own_gate or record.kind in self._domain.gates,
             own_gate=own_gate,
             ledger=schema.ledger(tables, record.op),
@@ -331,7 +343,7 @@ class BatchApplier:
         lists = self._tables.all("SELECT abandons FROM log_generations")
         return any(generation in msgspec.json.decode(one) for (one,) in lists)
 
-    def _stop(self, record: Envelope, offset: Offset, verdict: Verdict) -> None:
+    def _note_stop(self, record: Envelope, offset: Offset, verdict: Verdict) -> None:
         """Note in the batch why the applier cannot go past this record."""
         where = Position(self._domain.stream, *offset)
         if verdict == "halt":
@@ -362,8 +374,8 @@ class BatchApplier:
         self._retained += 1
         return offset
 
-    def _run(
-        self, record: Envelope, own: own_records.Body | None, offset: Offset, at_us: int
+    def _apply_and_record(
+        self, record: Envelope, own_body: own_records.Body | None, offset: Offset, at_us: int
     ) -> LedgerEntry | None:
         """Write a record's rows and its ledger entry. Return None if the domain's code raised."""
         if offset in self._batch.failures:
@@ -371,7 +383,7 @@ class BatchApplier:
         if self._savepoints:
             self._db.execute("SAVEPOINT record")
         try:
-            entry = self._effect(record, own, offset, at_us)
+            entry = self._apply_record(record, own_body, offset, at_us)
         except (*FAULTS, _RolledBack):
             raise
         except Exception as error:
@@ -388,14 +400,14 @@ class BatchApplier:
         )
         return entry
 
-    def _effect(
-        self, record: Envelope, own: own_records.Body | None, offset: Offset, at_us: int
+    def _apply_record(
+        self, record: Envelope, own_body: own_records.Body | None, offset: Offset, at_us: int
     ) -> LedgerEntry:
         """Apply a record, and return its result for the ledger. A rejection changes no rows."""
-        if isinstance(own, Void):
+        if isinstance(own_body, Void):
             return LedgerEntry(offset, record.subject, record.request, "void", b"{}")
-        if own is not None:
-            self._open_or_close_gate(own, offset)
+        if own_body is not None:
+            self._open_or_close_gate(own_body, offset)
             return LedgerEntry(offset, record.subject, record.request, "applied", b"{}")
         stored = StoredRecord(record, Position(self._domain.stream, *offset), at_us)
         changes = self._db.total_changes()
@@ -408,11 +420,11 @@ class BatchApplier:
                 raise _RolledBack from no
             result = msgspec.json.encode((no.reason, str(no), no.details))
             return LedgerEntry(offset, record.subject, record.request, "rejected", result)
-        self._keep(stored, applied)
+        self._store_side_effects(stored, applied)
         result = msgspec.json.encode(dict(applied.result))
         return LedgerEntry(offset, record.subject, record.request, "applied", result)
 
-    def _keep(self, stored: StoredRecord, applied: Applied) -> None:
+    def _store_side_effects(self, stored: StoredRecord, applied: Applied) -> None:
         """Store what an applied record has deleted for good, and the wakes that it causes."""
         offset = stored.position.offset
         for kind, id in applied.deletes:
@@ -431,7 +443,7 @@ class BatchApplier:
 
     def _open_or_close_gate(self, body: Eviction | Generation, offset: Offset) -> None:
         """Store the eviction or readmission of a node, or the start of a new generation."""
-        self._gated = True
+        self._has_gate_record = True
         if isinstance(body, Eviction):
             self._tables.execute(
                 "INSERT INTO log_evictions VALUES (?, ?, ?, ?)", (*offset, body.node, body.evicted)

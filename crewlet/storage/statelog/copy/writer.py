@@ -34,7 +34,7 @@ from crewlet.storage.statelog.sqlite.store import Store
 from crewlet.storage.statelog.verdicts import DROPS
 from crewlet.storage.statelog.writes import DecideAfter, Resend
 
-CONTEND_S: Final = 10.0
+CONFLICT_TIMEOUT_S: Final = 10.0
 """How long a write waits for its lock and decides again after lost races."""
 SEND_S: Final = 5.0
 """How long one record is sent again while the broker does not answer."""
@@ -52,12 +52,14 @@ _MAX_AGE: Final = timedelta(microseconds=operation_id.MAX_AGE_US)
 class _Call:
     """The state of one call of `write`.
 
-    `outcomes` collects what the applier did with records of this operation, from any node.
-    `locked` is the path whose lock the call holds. `unsure` has the message ids that were sent
-    without an answer; while one of them could still take effect, the call must not be refused.
-    `caught_up` says that the copy has reached the log's end during this call, `confirmed` that a
-    decision to change nothing may be returned, and `used_up` that another call has voided the
-    operation.
+    - `outcomes` collects what the applier did with records of this operation, from any node.
+    - `locked` is the path whose lock the call holds.
+    - `unsure` has the message ids that were sent without an answer. While one of them could still
+      take effect, the call must not be refused.
+    - `caught_up`: the copy has reached the log's end during this call.
+    - `confirmed`: a decision to change nothing may be returned to the caller.
+    - `used_up`: another call has voided the operation.
+    - `own_voids` are the outcomes of the void records that this call has appended.
     """
 
     def __init__(self, op: Operation, outcomes: list[Outcome], *, fresh: bool) -> None:
@@ -114,10 +116,10 @@ class Writer:
         with self._applier.watching(op.id) as outcomes:
             call = _Call(op, outcomes, fresh=fresh)
             try:
-                self._check_fit()
+                self._check_writable()
                 if not self._applier.has_own_writes():
                     await self._wait_for_own_writes()
-                return await self._contend(call)
+                return await self._decide_and_append(call)
             except WriteRefused as refusal:
                 if call.unsure and refusal.reason not in ("op_reused", "superseded"):
                     return call.unknown
@@ -132,7 +134,7 @@ class Writer:
 
     async def _wait_for_own_writes(self) -> None:
         is_ready = await self._applier.wait_for_own_writes(reads.WAIT_S)
-        self._check_fit()
+        self._check_writable()
         if not is_ready:
             health = self._applier.health()
             own_write_missing = (
@@ -141,12 +143,12 @@ class Writer:
             not_following = f"it does not follow the log: {health.problem or 'not connected'}"
             self._refuse(Refuse("behind", own_write_missing if health.following else not_following))
 
-    async def _contend(self, call: _Call) -> Written:
-        """Decide and append until the write has an outcome, or CONTEND_S has passed."""
+    async def _decide_and_append(self, call: _Call) -> Written:
+        """Decide and append until the write has an outcome, or CONFLICT_TIMEOUT_S has passed."""
         op = call.op
-        deadline = self._clock.monotonic() + CONTEND_S
+        deadline = self._clock.monotonic() + CONFLICT_TIMEOUT_S
         path, first_decision = self._read(lambda tables: self._begin(tables, call))
-        if first_decision is None and await self._locks.wait(path, CONTEND_S):
+        if first_decision is None and await self._locks.wait(path, CONFLICT_TIMEOUT_S):
             call.locked = path
         while self._clock.monotonic() < deadline or call.confirmed:
             decision = first_decision or self._decide_anew(call)
@@ -169,7 +171,9 @@ class Writer:
                     call.confirmed = False
             if written is not None:
                 return written
-        raise WriteRefused("behind", f"other writes kept this one waiting for {CONTEND_S:g} s")
+        raise WriteRefused(
+            "behind", f"other writes kept this one waiting for {CONFLICT_TIMEOUT_S:g} s"
+        )
 
     def _begin(self, tables: ReadTables, call: _Call) -> tuple[str, Decision | None]:
         """Return the path to lock. If it is free, take it and decide in the same transaction."""
@@ -181,7 +185,7 @@ class Writer:
         return path, self._decide(tables, call, paths)
 
     def _decide_anew(self, call: _Call) -> Decision:
-        self._check_fit()
+        self._check_writable()
         return self._read(lambda tables: self._decide(tables, call, None))
 
     def _decide(self, tables: ReadTables, call: _Call, paths: tuple[str, ...] | None) -> Decision:
@@ -240,9 +244,9 @@ class Writer:
             position = Position(self._domain.stream, *offset)
             return Written(outcome="pending", position=position, op_id=call.op.id)
         call.unsure.discard(message_id)  # a late copy of these bytes has no effect either
-        return self._settle(call, outcome)
+        return self._answer_from(call, outcome)
 
-    def _settle(self, call: _Call, outcome: Outcome) -> Written | None:
+    def _answer_from(self, call: _Call, outcome: Outcome) -> Written | None:
         """Turn the outcome of an appended record into the answer. Return None to decide again."""
         op = call.op
         stream = self._domain.stream
@@ -254,8 +258,10 @@ class Writer:
         if outcome.entry is not None and outcome.verdict == "apply":
             return decisions.answer_of(outcome.entry, stream, op)
         # An earlier attempt may have taken effect before a gate dropped this one.
-        if (known := self._read(lambda tables: decisions.recall(tables, stream, op))) is not None:
-            return known
+        if (
+            earlier_result := self._read(lambda tables: decisions.recall(tables, stream, op))
+        ) is not None:
+            return earlier_result
         if outcome.verdict == "expired":
             raise BadParams(_too_old(op))
         if outcome.verdict in DROPS:
@@ -302,7 +308,9 @@ class Writer:
                     return ack.seq
                 self._applier.doubt()  # the log is shorter than this copy knew it
                 return None
-            if message_id in call.unsure and (seq := await self._find(subject, message_id)):
+            if message_id in call.unsure and (
+                seq := await self._find_unanswered(subject, message_id)
+            ):
                 return seq
             if isinstance(step, Refuse):
                 self._refuse(step)
@@ -347,7 +355,7 @@ class Writer:
         reached = await self._applier.wait_for(end, APPLY_S)
         return reached or bool(self._applier.health().wrong_stream)
 
-    async def _find(self, subject: str, message_id: str) -> int | None:
+    async def _find_unanswered(self, subject: str, message_id: str) -> int | None:
         """The sequence of an unanswered append, if it is the subject's last record."""
         with contextlib.suppress(LogError, TimeoutError):
             async with asyncio.timeout(ATTEMPT_S / 2):
@@ -359,7 +367,7 @@ class Writer:
     async def _wait_for(self, seq: int) -> None:
         offset = (self._applier.checkpoint.generation, seq)
         if not await self._applier.wait_for(offset, APPLY_S):
-            self._check_fit()
+            self._check_writable()
             self._refuse(Refuse("behind", f"it has not applied record {seq} yet"))
 
     def _read[T](self, job: Callable[[ReadTables], T]) -> T:
@@ -369,7 +377,7 @@ class Writer:
             self._applier.read_failed(error)
             raise WriteRefused("eviction_unknown", f"its file cannot be read: {error}") from error
 
-    def _check_fit(self) -> None:
+    def _check_writable(self) -> None:
         """Raise WriteRefused if the state of this node's copy does not allow writes."""
         if (refusal := writes.unfit(self._applier.health())) is not None:
             self._refuse(refusal)

@@ -56,7 +56,7 @@ After all known holders have failed, a list that is older than this is also read
 DEMOTED_S: Final = 60.0
 """How long a holder that did not serve a request is asked after the others."""
 
-_OF_ONE_COPY: Final = frozenset(
+_COPY_REFUSALS: Final = frozenset(
     {
         "behind",
         "too_stale",
@@ -70,9 +70,9 @@ _OF_ONE_COPY: Final = frozenset(
         "wrong_stream",
     }
 )
-"""The refusals that another node's copy may not share."""
+"""The refusals that are about one node's copy, so that another node may still serve the request."""
 
-_OF_ONE_HOLDER: Final = _OF_ONE_COPY | {
+_HOLDER_REFUSALS: Final = _COPY_REFUSALS | {
     "maintenance",
     "broker_refused",
     "broker_unreachable",
@@ -108,13 +108,13 @@ class Holders:
         self._mode = mode
         self._random = randomness or random.SystemRandom()
         # By domain: when its holders were last listed, and their rows.
-        self._known: dict[str, tuple[float, Sequence[NodePosition]]] = {}
+        self._holder_lists: dict[str, tuple[float, Sequence[NodePosition]]] = {}
         self._failed_at: dict[tuple[str, str], float] = {}  # by domain and node
 
     @staticmethod
     def may_help(refusal: LogRefusal) -> bool:
         """Whether another node's copy may serve what this node's own copy refused."""
-        return refusal.code in _OF_ONE_COPY
+        return refusal.code in _COPY_REFUSALS
 
     async def read[A: Struct, R](
         self,
@@ -227,13 +227,13 @@ class Holders:
 
     async def _by_lag(self, domain: str, max_age_s: float, began: float) -> list[str]:
         """The holders in the order to ask. Without the store, the last known list serves."""
-        read_at, rows = self._known.get(domain, (-math.inf, ()))
+        read_at, rows = self._holder_lists.get(domain, (-math.inf, ()))
         # An empty list is read again for each request, and another one after `max_age_s`.
         if self._broker.connected and (read_at < began - (max_age_s if rows else 0.0)):
             with contextlib.suppress(StoreUnavailable, TimeoutError):
                 async with asyncio.timeout(LIST_S):
                     rows = await self._positions(domain)
-            self._known[domain] = self._clock.monotonic(), rows
+            self._holder_lists[domain] = self._clock.monotonic(), rows
         return [row.node for row in sorted(rows, key=lambda row: self._rank(domain, row))]
 
     def _rank(self, domain: str, row: NodePosition) -> tuple[Any, ...]:
@@ -268,7 +268,7 @@ def _raise_if_final[Refusal: (ReadRefused, WriteRefused)](
         raise reply.error()
     if isinstance(reply, wire.Invalid):
         raise BadParams(reply.message)
-    if isinstance(reply, wire.Refused) and reply.code in kind.table.keys() - _OF_ONE_HOLDER:
+    if isinstance(reply, wire.Refused) and reply.code in kind.table.keys() - _HOLDER_REFUSALS:
         raise _refusal(node, reply, kind)
 
 

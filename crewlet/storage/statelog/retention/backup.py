@@ -193,11 +193,14 @@ def stage(folder: Path, manifest: Manifest, data: Path, progress: Callable[[int]
         source, target = (snapshots.file_of(one, copy.stream) for one in (folder, staged))
         if files.copy(source, target, progress) != copy.sha256:
             raise BadBackup(f"the backup of {copy.stream} changed while it was read")
-    record = copies.restored_folder(data, manifest.node)
-    shutil.rmtree(record, ignore_errors=True)
+    events_folder = copies.restored_folder(data, manifest.node)
+    shutil.rmtree(events_folder, ignore_errors=True)
     for one in manifest.days:
-        record.mkdir(mode=0o700, exist_ok=True)
-        if files.copy(file_of(folder, one.day), file_of(record, one.day), progress) != one.sha256:
+        events_folder.mkdir(mode=0o700, exist_ok=True)
+        if (
+            files.copy(file_of(folder, one.day), file_of(events_folder, one.day), progress)
+            != one.sha256
+        ):
             raise BadBackup(f"the backup of {one.day} changed while it was read")
     identities = tuple(one.identity for one in manifest.logs)
     plan = snapshots.Plan(created=manifest.created, streams=manifest.streams, logs=identities)

@@ -48,10 +48,10 @@ async def inspect_log(
         floor = replace(floor, seq=min(floor.seq, at.generation_start))
     if (ahead := trim.furthest(peers, state.identity)) and ahead.generation > floor.generation:
         floor = replace(floor, generation=ahead.generation)
-    own = identity.Checkpoint(
+    copy = identity.Checkpoint(
         identity=at.identity, generation=at.generation, seq=at.seq, at_us=at.at_us
     )
-    seen = identity.ObservedLog(
+    observed = identity.ObservedLog(
         identity=state.identity,
         first=state.first,
         last=state.last,
@@ -60,6 +60,6 @@ async def inspect_log(
     return Inspection(
         state=state,
         floor=floor,
-        verdict=identity.judge(own, seen, floor),
-        truncated=identity.peer_ahead(own, seen, peers, at.evicted),
+        verdict=identity.judge(copy, observed, floor),
+        truncated=identity.peer_ahead(copy, observed, peers, at.evicted),
     )

@@ -70,8 +70,8 @@ class LogKeeper:
         self._server = SnapshotServer(self._offer, replica.snapshot, self.scratch)
         self._served: Subscription | None = None
         self._tasks: list[asyncio.Task[None]] = []
-        self._due = asyncio.Event()  # set to run a heartbeat at once
-        self._lost = asyncio.Event()  # set while the copy needs an adoption
+        self._beat_due = asyncio.Event()  # set to run a heartbeat at once
+        self._needs_adoption = asyncio.Event()  # set while the copy needs an adoption
         self._flushed: Checkpoint | None = None
         self._unread_since: float | None = None  # since when the floor could not be read
         self._problem = ""
@@ -83,8 +83,13 @@ class LogKeeper:
 
     async def start(self) -> None:
         self.scratch.clear()
-        beat = Chore(f"heartbeat {self._domain}", self._try_beat, self._beat_s, wake=self._due)
-        adopt = Chore(f"adoption {self._domain}", self._adopt_when_lost, 0, is_endless=True)
+        beat = Chore(
+            f"heartbeat {self._domain}",
+            self._try_heartbeat,
+            self._heartbeat_every_s,
+            wake=self._beat_due,
+        )
+        adopt = Chore(f"adoption {self._domain}", self._adopt_when_needed, 0, is_endless=True)
         self._tasks = [self.replica.chores.create_task(chore) for chore in (beat, adopt)]
 
     async def stop(self) -> None:
@@ -169,32 +174,36 @@ class LogKeeper:
                     await asyncio.sleep(CONFIRM_S)
                     at, found = await self._inspect()
             except StoreUnavailable:
-                await self._floor_unread()
+                await self._on_floor_unreadable()
                 raise
             self._unread_since = None
-            await self._hand_over(at, found)
+            await self._apply_inspection(at, found)
 
     async def _inspect(self) -> tuple[Checkpoint, Inspection]:
         """Compare the copy with the log. Return the checkpoint that was used, and the result."""
         at = self.replica.checkpoint
         node = self.replica.node_id
         rows = await self.rows.positions(self._domain)
-        own = next((row for row in rows if row.node == node), None)
-        self._had_records |= bool(at.seq or (own and own.seq))
-        if own is None or (own.generation, own.seq) > at.position.offset:
+        own_row = next((row for row in rows if row.node == node), None)
+        self._had_records |= bool(at.seq or (own_row and own_row.seq))
+        if own_row is None or (own_row.generation, own_row.seq) > at.position.offset:
             # Register before the floor is read: see crewlet.storage.statelog.trim.
             await self._report()
         peers = [row for row in rows if row.node != node]
-        found = await inspect_log(self.replica.logs, self.rows, self._domain, at, peers)
-        if found.verdict.finding == "trimmed" and not self._had_records:
+        inspection = await inspect_log(self.replica.logs, self.rows, self._domain, at, peers)
+        if inspection.verdict.finding == "trimmed" and not self._had_records:
             stored, revision = await self.rows.floor(self._domain)
-            if is_unused(floor := floor_of(stored, found.state.identity), peers):
+            if is_unused(floor := floor_of(stored, inspection.state.identity), peers):
                 # As with purged barriers, the floor tells every later copy that the gap is no loss.
-                floor = replace(floor, barriers_below=max(floor.barriers_below, found.state.first))
+                floor = replace(
+                    floor, barriers_below=max(floor.barriers_below, inspection.state.first)
+                )
                 with contextlib.suppress(Conflict):
                     await self.rows.publish(self._domain, floor, revision)
-                found = await inspect_log(self.replica.logs, self.rows, self._domain, at, peers)
-        return at, found
+                inspection = await inspect_log(
+                    self.replica.logs, self.rows, self._domain, at, peers
+                )
+        return at, inspection
 
     def _is_new_fault(self, found: Inspection) -> bool:
         """Whether the inspection found a wrong or truncated log that the replica is unaware of."""
@@ -203,7 +212,7 @@ class LogKeeper:
             return not health.wrong_stream
         return bool(found.truncated) and not health.truncated
 
-    async def _floor_unread(self) -> None:
+    async def _on_floor_unreadable(self) -> None:
         """Mark the floor as unknown once it has been unreadable for a whole heartbeat.
 
         The last known floor stays while the log is unreachable too. No records arrive then, so the
@@ -219,30 +228,32 @@ class LogKeeper:
         elif self.clock.monotonic() - self._unread_since >= HEARTBEAT_S:
             self.replica.set_floor(None)
 
-    async def _hand_over(self, at: Checkpoint, found: Inspection) -> None:
+    async def _apply_inspection(self, at: Checkpoint, inspection: Inspection) -> None:
         """Pass an inspection's result to the replica, and start an adoption if it calls for one."""
         replica = self.replica
-        verdict = found.verdict
+        verdict = inspection.verdict
         overtaken = verdict.finding == "re_anchored" and at.seq > 0
         if verdict.action == "wrong_stream" or overtaken:
             await replica.set_wrong_stream(verdict.detail)
         elif verdict.proven or not at.seq:
             await replica.set_wrong_stream("")
         else:
-            verdict = after_finding(replica.checkpoint.wrong_stream, verdict, at.seq, found.floor)
+            verdict = after_finding(
+                replica.checkpoint.wrong_stream, verdict, at.seq, inspection.floor
+            )
         # A floor of another history must not make this copy delete its wakes.
-        replica.set_floor(found.floor.seq if verdict.action == "follow" else 0)
+        replica.set_floor(inspection.floor.seq if verdict.action == "follow" else 0)
         replica.set_below_floor(verdict.action == "adopt" and not overtaken)
-        replica.set_log_state(found.state)
-        replica.unsaved = found.floor.unsaved
-        replica.set_truncated(found.truncated)
+        replica.set_log_state(inspection.state)
+        replica.unsaved = inspection.floor.unsaved
+        replica.set_truncated(inspection.truncated)
         if verdict.finding != self.verdict.finding:
-            self._due.set()
+            self._beat_due.set()
         self.verdict = verdict
         if verdict.action == "adopt":
-            self._lost.set()
+            self._needs_adoption.set()
 
-    async def _try_beat(self) -> None:
+    async def _try_heartbeat(self) -> None:
         try:
             if self._served is None:
                 subject = subject_of(self._domain, self.replica.node_id)
@@ -253,19 +264,19 @@ class LogKeeper:
             raise
         self._problem = ""
 
-    def _beat_s(self) -> float:
+    def _heartbeat_every_s(self) -> float:
         return RETRY_S if self._problem else HEARTBEAT_S
 
     # -- adoption -----------------------------------------------------------------------
 
-    async def _adopt_when_lost(self) -> None:
+    async def _adopt_when_needed(self) -> None:
         """Wait until the copy needs a snapshot, then try to adopt one until it no longer does."""
-        await self._lost.wait()
+        await self._needs_adoption.wait()
         for wait_s in Backoff(RETRY_S, HEARTBEAT_S).waits():
             if self.verdict.action != "adopt" or await self.adoption.attempt():
                 break
             await asyncio.sleep(wait_s)
-        self._lost.clear()
+        self._needs_adoption.clear()
 
     async def _swap(self, path: Path) -> None:
         """Install the snapshot at `path`. First save the old copy, if it diverged from the log."""
@@ -285,7 +296,7 @@ class LogKeeper:
         """Replace the copy by a snapshot that fits the log. The caller holds `lock`."""
         await self.replica.adopt(path)
         self.verdict = Verdict("follow")
-        self._due.set()
+        self._beat_due.set()
         await self._report()
 
     def _offer(self) -> Offer | None:

@@ -31,7 +31,7 @@ from crewlet.storage.statelog.own_records import Generation
 from crewlet.storage.statelog.position import NEVER, Position
 from crewlet.storage.statelog.retention.keeper import LogKeeper
 
-LISTED: Final = 20
+MAX_LISTED: Final = 20
 """The most records that a plan describes one by one."""
 
 READ_S: Final = 20.0
@@ -100,14 +100,14 @@ async def plan(keeper: LogKeeper) -> Plan:
     records, listed = await _not_applied(keeper)
     unreadable = [_described(entry) for entry in await replica.unreadable()]
     records = records + len(unreadable)
-    listed = (*unreadable, *listed)[:LISTED]
+    listed = (*unreadable, *listed)[:MAX_LISTED]
     return Plan(
         log=name,
         node=replica.node_id,
         reason=reason,
         keeps=at.position,
         keeps_until=moment(at.at_us) if at.seq else None,
-        generation=await _unused(keeper, max(generations) + 1),
+        generation=await _unused_generation(keeper, max(generations) + 1),
         records=records,
         listed=listed,
         trimmed=keeper.verdict.action == "adopt",
@@ -156,7 +156,7 @@ def _subject(keeper: LogKeeper, generation: int) -> str:
     return topics.state_record(keeper.replica.domain.name, own_records.GENERATION, str(generation))
 
 
-async def _unused(keeper: LogKeeper, generation: int) -> int:
+async def _unused_generation(keeper: LogKeeper, generation: int) -> int:
     """Return the first generation, from this one on, that has no record on the log.
 
     A re-anchor that was interrupted may have left a record that no node has reported.
@@ -249,15 +249,15 @@ async def _not_applied(keeper: LogKeeper) -> tuple[int, tuple[GivenUpRecord, ...
     count, ended = 0, asyncio.Event()
     listed: list[LogEntry] = []
 
-    def heard(entries: Sequence[LogEntry], pending: int) -> None:
+    def on_records(entries: Sequence[LogEntry], pending: int) -> None:
         nonlocal count
         records = [entry for entry in entries if entry.subject != barrier]
         count += len(records)
-        listed.extend(records[: LISTED - len(listed)])
+        listed.extend(records[: MAX_LISTED - len(listed)])
         if not pending:
             ended.set()
 
-    follower = await logs.follow(at.stream, start - 1, heard, lambda: None)
+    follower = await logs.follow(at.stream, start - 1, on_records, lambda: None)
     try:
         async with asyncio.timeout(READ_S):
             await ended.wait()

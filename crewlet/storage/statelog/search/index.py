@@ -120,7 +120,7 @@ class SearchIndex:
         with self._lock:
             if self._db is None or not self._is_complete:
                 return None
-            return dict(self._loaded(self._db))
+            return dict(self._cached_documents(self._db))
 
     def search(
         self,
@@ -164,13 +164,13 @@ class SearchIndex:
             matches = [Match(id, "all" if hit.has_all else "some") for id, hit in hits]
             return SearchHits(matches=tuple(matches[:limit]))
         words = by_words(db, text, scope, max(limit, DEPTH), limit_each=True)
-        documents = self._loaded(db)
+        documents = self._cached_documents(db)
         quotes = any(term.quoted for term in wanted)
         matches = hybrid(words, similar, documents, scope, needs_words=quotes)
         unembedded = similar.unembedded(documents)
         return SearchHits(matches=tuple(matches[:limit]), ranking="hybrid", unembedded=unembedded)
 
-    def _loaded(self, db: apsw.Connection) -> dict[str, IndexedDocument]:
+    def _cached_documents(self, db: apsw.Connection) -> dict[str, IndexedDocument]:
         if self._documents is None:
             rows = db.execute("SELECT id, digest, grp FROM document WHERE digest != ?", (_HIDDEN,))
             self._documents = {id: IndexedDocument(digest, group) for id, digest, group in rows}

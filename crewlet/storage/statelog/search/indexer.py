@@ -38,8 +38,8 @@ def with_index[A: Struct, R](
 
     The result of each search is also added to `seen`. `similar` adds a ranking by meaning.
     """
-    searching = question.search
-    if searching is None:
+    run_search = question.search
+    if run_search is None:
         return question
 
     def run(tables: Tables, args: A) -> R:
@@ -51,7 +51,7 @@ def with_index[A: Struct, R](
                 seen.append(found)
             return found
 
-        return searching(tables, args, search)
+        return run_search(tables, args, search)
 
     return dataclasses.replace(question, run=run)
 
@@ -73,12 +73,12 @@ class Indexer:
         self._index = index
         self._store = store
         self._retained = retained
-        self._due = asyncio.Event()
-        self._wanted = asyncio.Event()
+        self._has_changes = asyncio.Event()
+        self._search_waits = asyncio.Event()
         self._idle = asyncio.Event()
         self.meaning: Callable[[str], Awaitable[Similarities | None]] | None = None
         self._replaced = False
-        self._were_retained = 0
+        self._last_retained_count = 0
         self._task: asyncio.Task[None] | None = None
 
     def search_by_meaning(self, similar: Callable[[str], Awaitable[Similarities | None]]) -> None:
@@ -94,7 +94,7 @@ class Indexer:
         self._index.close()
 
     def changed(self) -> None:
-        self._due.set()
+        self._has_changes.set()
         self._idle.clear()
 
     def replaced(self) -> None:
@@ -130,38 +130,38 @@ class Indexer:
     async def _catch_up(self) -> None:
         """Start indexing at once, and wait up to CATCH_UP_S for it to finish."""
         self.changed()
-        self._wanted.set()
-        await _within(self._idle, CATCH_UP_S)
+        self._search_waits.set()
+        await _wait_up_to(self._idle, CATCH_UP_S)
 
     async def _index_changes(self) -> None:
-        await self._due.wait()
-        await _within(self._wanted, LINGER_S)
-        self._due.clear()
-        self._wanted.clear()
+        await self._has_changes.wait()
+        await _wait_up_to(self._search_waits, LINGER_S)
+        self._has_changes.clear()
+        self._search_waits.clear()
         try:
             while await self._step():  # noqa: ASYNC110 - it lets the loop run between steps
                 await asyncio.sleep(0)
         except Exception:
-            self._due.set()
+            self._has_changes.set()
             if self._store.is_open:
                 raise
             await asyncio.sleep(RETRY_S)
         finally:
             if fault := self._index.take_fault():
                 log.warning("search_index_rebuilt", domain=self._domain, reason=fault)
-        if not self._due.is_set():
+        if not self._has_changes.is_set():
             self._idle.set()
 
     async def _step(self) -> bool:
         """Index some changes, and return whether work is left."""
-        before, self._were_retained = self._were_retained, self._retained()
-        if self._replaced or self._were_retained < before:
+        before, self._last_retained_count = self._last_retained_count, self._retained()
+        if self._replaced or self._last_retained_count < before:
             self._replaced = False
             self._index.recheck()
         return await self._store.read(self._index.step, within_s=None)
 
 
-async def _within(event: asyncio.Event, seconds: float) -> None:
+async def _wait_up_to(event: asyncio.Event, seconds: float) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await event.wait()

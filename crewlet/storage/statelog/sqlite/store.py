@@ -27,8 +27,8 @@ WAL_PAGES: Final = 1000
 
 READERS: Final = 3
 READER_CACHE_KIB: Final = 2048
-_STEPS: Final = 10_000
-"""SQLite instructions between two looks at the clock."""
+_DEADLINE_CHECK_STEPS: Final = 10_000
+"""How many SQLite instructions run between two checks of the time limit."""
 
 
 class MemoryFile:
@@ -65,9 +65,9 @@ class Store:
         self._file = file
         self._clock = clock
         self._db: apsw.Connection | None = None
-        self._on_loop: ReadTables | None = None
+        self._loop_reader: ReadTables | None = None
         self._idle: list[apsw.Connection] = []
-        self._lent = 0
+        self._borrowed_count = 0
         self._returned = threading.Condition()
         self._writer: WriterThread | None = None
         self._readers: ThreadPoolExecutor | None = None
@@ -150,10 +150,10 @@ class Store:
         if self.is_open and self._writer_job is None and self._db and not self._db.in_transaction:
             # Prefer the writer's connection: each commit empties the cache of all others.
             return _in_transaction(ReadTables(self._db), job)
-        if self._on_loop is None:
+        if self._loop_reader is None:
             self._check_open()
-            self._on_loop = ReadTables(self._connect_reader())
-        return _in_transaction(self._on_loop, job)
+            self._loop_reader = ReadTables(self._connect_reader())
+        return _in_transaction(self._loop_reader, job)
 
     async def read[T](
         self, job: Callable[[ReadTables], T], *, within_s: float | None = READ_S
@@ -226,8 +226,8 @@ class Store:
 
     def _refuse_reads(self) -> None:
         self.is_open = False
-        reading = self._on_loop
-        self._on_loop = None
+        reading = self._loop_reader
+        self._loop_reader = None
         if reading is not None and isinstance(self._file, Path):
             reading.db.close(True)
 
@@ -237,7 +237,7 @@ class Store:
         if db is None or isinstance(self._file, MemoryFile):
             return
         with self._returned:
-            self._returned.wait_for(lambda: not self._lent, 2 * READ_S)
+            self._returned.wait_for(lambda: not self._borrowed_count, 2 * READ_S)
             while self._idle:
                 self._idle.pop().close(True)
         with contextlib.suppress(apsw.Error):  # the WAL stays and is read at the next open
@@ -262,7 +262,9 @@ class Store:
         with self._borrowed() as db:
             if within_s is not None:
                 deadline = self._clock.monotonic() + within_s
-                db.set_progress_handler(lambda: self._clock.monotonic() > deadline, _STEPS)
+                db.set_progress_handler(
+                    lambda: self._clock.monotonic() > deadline, _DEADLINE_CHECK_STEPS
+                )
             try:
                 return _in_transaction(ReadTables(db), job)
             except apsw.InterruptError:
@@ -276,7 +278,7 @@ class Store:
             self._check_open()
             db = self._idle.pop() if self._idle else self._connect_reader()
             writer = self._db
-            self._lent += 1
+            self._borrowed_count += 1
         try:
             yield db
         finally:
@@ -286,7 +288,7 @@ class Store:
                     self._idle.append(db)
                 else:
                     db.close(True)
-                self._lent -= 1
+                self._borrowed_count -= 1
                 self._returned.notify_all()
 
 

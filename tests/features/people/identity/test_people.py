@@ -238,7 +238,7 @@ def test_a_login_never_exceeds_its_persons_role():
 
 
 def test_people_manage_their_own_tokens(monkeypatch):
-    monkeypatch.setattr(tokens, "MOST_OF_A_PERSON", 2)
+    monkeypatch.setattr(tokens, "MAX_PER_PERSON", 2)
 
     async def test(node):
         await iam(node, "set", login="ada", role="admin")

@@ -84,5 +84,5 @@ def test_the_simulation_finds_a_flaw(monkeypatch, flaw):
         resolve = bindings.Bindings.resolve
         monkeypatch.setattr(bindings.Bindings, "resolve", lambda b, g, fresh=False: resolve(b, g))
     else:
-        monkeypatch.setattr(bindings, "_has_reached", lambda person, grant: True)
+        monkeypatch.setattr(bindings, "_is_recent_enough", lambda person, grant: True)
     assert any(simulate(seed).violations for seed in SEEDS)
