@@ -33,7 +33,7 @@ from crewlet.turns.contract.turn import Abandon, Ack, Nak, Outcome, Suspend, Tur
 
 
 class Adapter(ABC):
-    """A handler."""
+    """A seat's handler that runs an agent of one framework."""
 
     name: ClassVar[str]
 
@@ -127,15 +127,15 @@ class Adapter(ABC):
             return await _without_answer(run, ending)
         if not run.meter.has_failed:
             return None
-        found = classified(error)
-        if found.cause == "unknown" and not found.is_invalid:
-            await run.session.log.refused(found.kind)
+        failure = classified(error)
+        if failure.cause == "unknown" and not failure.is_invalid:
+            await run.session.log.refused(failure.kind)
             return None
-        if found.kind == "declined":
-            return await _without_answer(run, NoAnswer("declined", found.reason))
-        run.phase.fail(found.kind, found.reason)
-        await run.session.log.refused(found.kind)
-        return outcome_for(run.turn, found)
+        if failure.kind == "declined":
+            return await _without_answer(run, NoAnswer("declined", failure.reason))
+        run.phase.fail(failure.kind, failure.reason)
+        await run.session.log.refused(failure.kind)
+        return outcome_for(run.turn, failure)
 
 
 async def _without_answer(run: FrameworkRun, ending: NoAnswer) -> Outcome:
@@ -165,9 +165,9 @@ async def _without_answer(run: FrameworkRun, ending: NoAnswer) -> Outcome:
     return Nak(ending.reason, retry=False)
 
 
-def refuse_options(options: Collection[str], own: Iterable[str]) -> None:
+def refuse_options(options: Collection[str], reserved: Iterable[str]) -> None:
     """Raise ConfigError if the user's `options` include one that the adapter sets itself."""
-    if taken := sorted(set(own).intersection(options)):
+    if taken := sorted(set(reserved).intersection(options)):
         raise ConfigError(f"the adapter sets {', '.join(taken)} itself: leave it out")
 
 

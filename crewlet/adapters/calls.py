@@ -68,6 +68,6 @@ def logged_answer(log: ConversationLog, call_id: str) -> str | None:
     """Return what this call has answered in an earlier attempt, or None."""
     if not call_id:
         return log.answer
-    own = log.messages[log.turn_index :]
-    metas = (one.get(METADATA, {}).get(ANSWERS, {}) for one in own)
+    this_turn = log.messages[log.turn_index :]
+    metas = (one.get(METADATA, {}).get(ANSWERS, {}) for one in this_turn)
     return next((one[call_id] for one in metas if call_id in one), None)

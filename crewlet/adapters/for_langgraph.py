@@ -74,10 +74,10 @@ class LangGraph(Adapter):
         for one in messages:
             one.id = one.id or str(uuid.uuid4())
         reporter = _Reporter(run)
-        own = [reporter, _Drafter(run)] if self._streams else [reporter]
+        callbacks = [reporter, _Drafter(run)] if self._streams else [reporter]
         config = {
             **self._config,
-            "callbacks": [*self._config.get("callbacks", ()), *own],
+            "callbacks": [*self._config.get("callbacks", ()), *callbacks],
             "configurable": {**self._config.get("configurable", {}), "turn": run.turn},
         }
         seen = {one.id for one in messages}
@@ -87,10 +87,10 @@ class LangGraph(Adapter):
         modes = ["values", "messages"] if self._streams else ["values"]
         steps = self._graph(run).astream({"messages": messages}, config, stream_mode=modes)
         async with aclosing(steps):
-            async for mode, found in steps:
+            async for mode, chunk in steps:
                 if mode != "values":
                     continue
-                state = found
+                state = chunk
                 if "__interrupt__" in state:
                     reason = "the graph called interrupt(), which a seat cannot resume"
                     raise SeatBlocked(reason, fix="put the tool under `approve` instead")

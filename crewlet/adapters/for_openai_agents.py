@@ -34,7 +34,7 @@ from crewlet.errors import ConfigError, SeatBlocked
 from crewlet.turns.contract.tool import Tool
 from crewlet.turns.contract.turn import Turn
 
-_OWN = ("input", "hooks", "session", "conversation_id", "previous_response_id")
+_RESERVED_OPTIONS = ("input", "hooks", "session", "conversation_id", "previous_response_id")
 """Options of the SDK's `Runner.run` that a user may not set, because the adapter controls them."""
 
 _ENDINGS: Final[Mapping[str, Kind]] = {
@@ -62,7 +62,7 @@ class OpenAiAgents(Adapter):
         super().__init__(stream)
         if not isinstance(agent, Agent):
             raise ConfigError(f"expected an agents.Agent, not {type(agent).__name__}")
-        refuse_options(options, _OWN)
+        refuse_options(options, _RESERVED_OPTIONS)
         self._agent = agent
         self._context = context
         self._options = dict(options)
@@ -80,8 +80,12 @@ class OpenAiAgents(Adapter):
             call_model_input_filter=reporter.with_role,
             input_guardrails=_before_the_agent(self._config.input_guardrails),
         )
-        own = None if self._context is None else self._context(run.turn)
-        context = own if isinstance(own, RunContextWrapper) else RunContextWrapper(own)
+        user_context = None if self._context is None else self._context(run.turn)
+        context = (
+            user_context
+            if isinstance(user_context, RunContextWrapper)
+            else RunContextWrapper(user_context)
+        )
         start: Any = partial(_run_streamed, run) if self._streams else Runner.run
         try:
             result = await start(
@@ -186,8 +190,8 @@ class _Reporter(RunHooks[Any]):
             sent.instructions = "\n\n".join(
                 filter(None, (sent.instructions, self._run.instructions))
             )
-        if (own := self._config.call_model_input_filter) is not None:
-            sent = own(data)
+        if (user_filter := self._config.call_model_input_filter) is not None:
+            sent = user_filter(data)
         return await sent if inspect.isawaitable(sent) else sent
 
     async def on_llm_start(

@@ -58,14 +58,21 @@ class PydanticAi(Adapter):
     async def drive(self, run: FrameworkRun) -> object:
         options = dict(self._options)
         reporter = _StreamingReporter(run) if self._streams else _Reporter(run)
-        own = options.pop("instructions", None) or []
+        user_instructions = options.pop("instructions", None) or []
         tools = FunctionToolset([_tool(run, tool) for tool in run.tools])
         # With a history, pydantic-ai leaves out the agent's `system_prompt`.
         capabilities = [*options.pop("capabilities", ()), ReinjectSystemPrompt(), reporter]
         try:
             result = await self._agent.run(
                 message_history=[_message(one) for one in run.history()],
-                instructions=[*(own if isinstance(own, list | tuple) else [own]), run.instructions],
+                instructions=[
+                    *(
+                        user_instructions
+                        if isinstance(user_instructions, list | tuple)
+                        else [user_instructions]
+                    ),
+                    run.instructions,
+                ],
                 toolsets=[*options.pop("toolsets", ()), tools],
                 capabilities=capabilities,
                 deps=None if self._deps is None else self._deps(run.turn),
@@ -186,9 +193,9 @@ def _tool(run: FrameworkRun, tool: SeatTool) -> Any:
     async def call(ctx: Any, /, **arguments: Any) -> str:
         return await run.call(Call(ctx.tool_call_id, tool.name, json.dumps(arguments)))
 
-    made = Tool.from_schema(call, tool.name, tool.description, dict(tool.parameters), True)
-    made.strict = False
-    return made
+    converted = Tool.from_schema(call, tool.name, tool.description, dict(tool.parameters), True)
+    converted.strict = False
+    return converted
 
 
 def _message(one: Message) -> Any:

@@ -17,8 +17,8 @@ from crewlet.agents.models.reply import Call
 from crewlet.agents.prompt import as_data
 
 NOTE: Final = "inner_calls"
-KEPT: Final = 50
-CHARS: Final = 300
+MAX_CALLS: Final = 50
+MAX_CHARS: Final = 300
 """The most characters that are kept of a call's arguments, and of its result."""
 
 MADE: Final = "This turn was interrupted after it had made these calls. Do not repeat them:"
@@ -43,7 +43,7 @@ class InnerCalls:
     async def begin(self, key: object, call: Call) -> None:
         """Note a call with an unknown outcome, unless it is an open call of the log."""
         if self._log.state.open_call(call.id) is None:
-            self._calls[key] = (f"{call.name} {shortened(call.arguments, CHARS)}", UNKNOWN)
+            self._calls[key] = (f"{call.name} {shortened(call.arguments, MAX_CHARS)}", UNKNOWN)
             await self._save()
 
     async def end(self, key: object, result: str | None) -> None:
@@ -53,7 +53,7 @@ class InnerCalls:
         if result is None:
             del self._calls[key]
         else:
-            self._calls[key] = (self._calls[key][0], shortened(result, CHARS))
+            self._calls[key] = (self._calls[key][0], shortened(result, MAX_CHARS))
         await self._save()
 
     async def tell(self) -> None:
@@ -70,7 +70,7 @@ class InnerCalls:
         await self._log.set_note(NOTE, "")
 
     async def _save(self) -> None:
-        lines = [f"- {call}: {result}" for call, result in list(self._calls.values())[-KEPT:]]
+        lines = [f"- {call}: {result}" for call, result in list(self._calls.values())[-MAX_CALLS:]]
         lines = [line.encode(errors="replace").decode() for line in lines]
         noted = _StoredNote(self._log.start, lines, len(self._calls) - len(lines))
         await self._log.write(Note(key=NOTE, text=msgspec.json.encode(noted).decode()))

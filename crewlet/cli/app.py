@@ -102,11 +102,11 @@ def help_(words: tuple[str, ...], every: bool = False) -> None:
     if every and not words:
         click.echo(_all_commands())
         return
-    found, rest = find(app, words)
-    if rest and isinstance(found, click.Group):
-        raise Failed(unknown(rest[0], list(found.commands)), USAGE)
+    command, rest = find(app, words)
+    if rest and isinstance(command, click.Group):
+        raise Failed(unknown(rest[0], list(command.commands)), USAGE)
     path = " ".join(["crewlet", *words[: len(words) - len(rest)]])
-    click.echo(found.get_help(click.Context(found, info_name=path, **SETTINGS)))
+    click.echo(command.get_help(click.Context(command, info_name=path, **SETTINGS)))
 
 
 for _command in (up, init, demo, doctor, secret, service, check, schema, shell, *OPERATING):

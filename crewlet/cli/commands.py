@@ -160,16 +160,16 @@ def find(words: Sequence[str]) -> tuple[click.Command, Sequence[str]]:
 
 
 def _help(words: Sequence[str]) -> int:
-    found, rest = find(words)
-    if rest and isinstance(found, click.Group):
-        return _unknown(rest[0], found)
+    command, rest = find(words)
+    if rest and isinstance(command, click.Group):
+        return _unknown(rest[0], command)
     if rest:
         return _help(words[: -len(rest)])
-    if found is console:
+    if command is console:
         click.echo(_overview())
     else:
         path = " ".join(["crewlet", *words])
-        click.echo(found.get_help(click.Context(found, info_name=path, **SETTINGS)))
+        click.echo(command.get_help(click.Context(command, info_name=path, **SETTINGS)))
     return OK
 
 

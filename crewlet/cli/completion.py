@@ -13,7 +13,7 @@ from prompt_toolkit.document import Document
 
 from crewlet.cli.commands import HELP, LEAVE, console, find
 
-FRESH_S: Final = 5.0
+CACHE_S: Final = 5.0
 """Seconds that names are cached. Seats and nodes change rarely."""
 
 KINDS: Final = {
@@ -38,25 +38,25 @@ class Names:
 
     def __init__(self, data: Path) -> None:
         self._data = data
-        self._known: dict[str, list[str]] = {}
+        self._by_kind: dict[str, list[str]] = {}
         self._fetched_at: float | None = None
 
     def of(self, kind: str) -> list[str]:
         """Return the names of one of the KINDS; empty if the node is down."""
         now = time.monotonic()
-        if self._fetched_at is None or now - self._fetched_at > FRESH_S:
+        if self._fetched_at is None or now - self._fetched_at > CACHE_S:
             self._fetched_at = now
-            self._known = self._fetch()
-        if kind == "item" and kind not in self._known:
+            self._by_kind = self._fetch()
+        if kind == "item" and kind not in self._by_kind:
             replies = self._call("state.read", _RECENT_ITEMS)
-            self._known[kind] = [item["key"] for reply in replies for item in reply["items"]]
-        return self._known.get(kind, [])
+            self._by_kind[kind] = [item["key"] for reply in replies for item in reply["items"]]
+        return self._by_kind.get(kind, [])
 
     def _fetch(self) -> dict[str, list[str]]:
-        known: dict[str, list[str]] = {}
+        by_kind: dict[str, list[str]] = {}
         for row in self._call("names", {}):
-            known.setdefault(str(row["kind"]), []).append(str(row["name"]))
-        return known
+            by_kind.setdefault(str(row["kind"]), []).append(str(row["name"]))
+        return by_kind
 
     def _call(self, verb: str, args: Mapping[str, object]) -> list[dict[str, Any]]:
         from actors.admin import AdminClient, CallFailed, NoAnswer, NotRunning
@@ -103,14 +103,14 @@ class Verbs(Completer):
     def _parameters(
         self, command: click.Command, rest: Iterable[str], prefix: str
     ) -> list[tuple[str, str]]:
-        given = list(rest)
+        typed = list(rest)
         if prefix.startswith("-"):
             options = [each for each in command.params if isinstance(each, click.Option)]
             return [(each.opts[-1], each.help or "") for each in options]
-        if given and given[-1].startswith("-"):
-            return self._values(_option(command, given[-1]))
+        if typed and typed[-1].startswith("-"):
+            return self._values(_option(command, typed[-1]))
         arguments = [each for each in command.params if isinstance(each, click.Argument)]
-        at = len(_positional(command, given))
+        at = len(_positional(command, typed))
         return self._values(arguments[at] if at < len(arguments) else None)
 
     def _values(self, parameter: click.Parameter | None) -> list[tuple[str, str]]:
@@ -134,9 +134,9 @@ def kind_of(parameter: click.Parameter) -> str:
 
 
 def _verbs(group: click.Group, *, helping: bool) -> list[tuple[str, str]]:
-    found = [(name, each.get_short_help_str(60)) for name, each in group.commands.items()]
-    own = (HELP, *LEAVE) if group is console and not helping else ()
-    return [*found, *((word, "") for word in own)]
+    commands = [(name, each.get_short_help_str(60)) for name, each in group.commands.items()]
+    shell_words = (HELP, *LEAVE) if group is console and not helping else ()
+    return [*commands, *((word, "") for word in shell_words)]
 
 
 def _option(command: click.Command, word: str) -> click.Option | None:
@@ -149,7 +149,7 @@ def _option(command: click.Command, word: str) -> click.Option | None:
 
 def _positional(command: click.Command, words: Iterable[str]) -> list[str]:
     """Return the positional arguments, without options and their values."""
-    found: list[str] = []
+    positional: list[str] = []
     skip = False
     for word in words:
         if skip:
@@ -157,5 +157,5 @@ def _positional(command: click.Command, words: Iterable[str]) -> list[str]:
         elif word.startswith("-") and len(word) > 1:
             skip = _option(command, word) is not None
         else:
-            found.append(word)
-    return found
+            positional.append(word)
+    return positional

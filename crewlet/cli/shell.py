@@ -60,9 +60,9 @@ def shell(context: click.Context, lines: tuple[str, ...], data: Path, out: Outpu
 @contextlib.contextmanager
 def _line_defaults(data: Path, on: str | None) -> Iterator[None]:
     """Make the shell's `--data` and `--on` the defaults of its lines, through the environment."""
-    given = {"CREWLET_DATA": str(data), "CREWLET_ON": on or ""}
-    before = {name: os.environ.get(name) for name in given}
-    os.environ.update(given)
+    defaults = {"CREWLET_DATA": str(data), "CREWLET_ON": on or ""}
+    before = {name: os.environ.get(name) for name in defaults}
+    os.environ.update(defaults)
     try:
         yield
     finally:

@@ -59,8 +59,8 @@ class StreamCall(RetryingCall):
     def take(self, row: Any) -> Piece | None:
         """Take a row of the current try, and return its piece of the task's output.
 
-        Return None for a keep-alive (a row of None), and for a Miss or a malformed row, both of
-        which end the try.
+        Return None for a keep-alive (a row of None). Also return None for a FailedTry or a
+        malformed row, both of which end the try.
         """
         if (target := self._target) is None:
             return None

@@ -149,13 +149,13 @@ class RetryingCall:
         if miss.cause in (Cause.REFUSED, Cause.FULL):  # every node of the fleet would say the same
             kind = StorageFull if miss.cause is Cause.FULL else NodeRefused
             raise self._refusal(kind, f"{target.transport.name}: {miss.reason}")
-        self._rest(target, miss)
+        self._pause_target(target, miss)
         if miss.cause is Cause.UNFIT:
             del self._waited_at[target]
             if not self._waited_at:
                 raise self._refusal(NodeRefused, self._troubles())
 
-    def _rest(self, target: Target, miss: FailedTry) -> None:
+    def _pause_target(self, target: Target, miss: FailedTry) -> None:
         target.trouble = miss.reason
         rest_s = min(max(RETRY_S, miss.retry_after_s), MAX_RETRY_AFTER_S)
         target.retry_at = max(target.retry_at, self._now() + rest_s)

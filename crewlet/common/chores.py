@@ -29,7 +29,7 @@ FIRST_RETRY_S: Final = 1.0
 LONGEST_RETRY_S: Final = 60.0
 """The longest wait after a failed round, also for a chore with a longer period."""
 
-REPEATED: Final = 3
+FAILING_AFTER_ROUNDS: Final = 3
 """Failed rounds in a row that make a chore count as failing."""
 
 OUTAGE_S: Final = 300.0
@@ -182,7 +182,9 @@ class Chores:
 
     def _has_lasted(self, failure: Failure) -> bool:
         lasted_s = (self._clock.now() - failure.since).total_seconds()
-        return failure.rounds >= REPEATED and (not failure.is_foreseen or lasted_s >= OUTAGE_S)
+        return failure.rounds >= FAILING_AFTER_ROUNDS and (
+            not failure.is_foreseen or lasted_s >= OUTAGE_S
+        )
 
 
 async def try_each(actions: Iterable[Callable[[], Awaitable[object]]]) -> None:

@@ -21,10 +21,10 @@ _NOTHING_TO_DO: Final = (errno.ENOENT, errno.EACCES, errno.EINVAL, errno.ENOTSUP
 
 def flush(paths: Iterable[Path]) -> None:
     """Flush the content of files and the entries of folders. Other paths are skipped."""
-    found = list(filter(_is_file_or_folder, dict.fromkeys(paths)))
-    is_many = len(found) > MAX_SINGLE
+    existing = list(filter(_is_file_or_folder, dict.fromkeys(paths)))
+    is_many = len(existing) > MAX_SINGLE
     devices = set()
-    for path in found:
+    for path in existing:
         try:
             descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
             try:

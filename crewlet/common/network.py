@@ -19,11 +19,16 @@ from urllib.parse import urlsplit
 
 from crewlet.common import disk
 
-_OF_LIBRARIES: Final = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")
+_LIBRARY_VARIABLES: Final = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")
 """The variables from which Python libraries take their file of trusted certificates."""
-_OF_PROGRAMS: Final = (*_OF_LIBRARIES, "CURL_CA_BUNDLE", "GIT_SSL_CAINFO", "NODE_EXTRA_CA_CERTS")
+_PROGRAM_VARIABLES: Final = (
+    *_LIBRARY_VARIABLES,
+    "CURL_CA_BUNDLE",
+    "GIT_SSL_CAINFO",
+    "NODE_EXTRA_CA_CERTS",
+)
 
-TRUST_FILES: Final = (*_OF_PROGRAMS, "PIP_CERT")
+TRUST_FILES: Final = (*_PROGRAM_VARIABLES, "PIP_CERT")
 TRUST_VARIABLES: Final = (*TRUST_FILES, "SSL_CERT_DIR", "GIT_SSL_CAPATH")
 """Each names a file or a folder of certificates."""
 
@@ -174,7 +179,7 @@ def trust_for_programs(env: Mapping[str, str]) -> dict[str, str]:
     name one merged file, with the public and the private authorities. Without a private authority,
     nothing is added.
     """
-    missing = [name for name in _OF_PROGRAMS if not env.get(name)]
+    missing = [name for name in _PROGRAM_VARIABLES if not env.get(name)]
     merged = _merged_file(_named(env)) if missing else None
     return dict.fromkeys(missing, str(merged)) if merged else {}
 
@@ -182,7 +187,7 @@ def trust_for_programs(env: Mapping[str, str]) -> dict[str, str]:
 def trust_in_libraries() -> None:
     """Set this process's variables so that libraries with their own connections trust the same."""
     added = trust_for_programs(os.environ)
-    os.environ.update({name: added[name] for name in _OF_LIBRARIES if name in added})
+    os.environ.update({name: added[name] for name in _LIBRARY_VARIABLES if name in added})
 
 
 def trust_paths() -> list[Path]:
@@ -197,12 +202,12 @@ def authorities() -> bytes:
 
 def certificates_in(path: Path) -> list[bytes]:
     """Return the PEM certificates of a file or a folder; none if it cannot be read."""
-    found = []
+    certificates = []
     with suppress(OSError):
         for file in sorted(path.iterdir()) if path.is_dir() else [path]:
             with suppress(OSError):
-                found += _PEM.findall(file.read_bytes())
-    return found
+                certificates += _PEM.findall(file.read_bytes())
+    return certificates
 
 
 def _paths(env: Mapping[str, str]) -> Iterator[Path]:
@@ -232,8 +237,8 @@ def _merged(named: tuple[Path, ...]) -> bytes:
     """Return the default and the `named` certificates as PEM, or b'' if none is private."""
     if not named and not any(any(Path(folder).glob("*")) for folder in _ANCHORS):
         return b""
-    found = (one for path in (*_default_stores(), *named) for one in certificates_in(path))
-    return b"\n".join([*dict.fromkeys(found), b""])
+    certificates = (one for path in (*_default_stores(), *named) for one in certificates_in(path))
+    return b"\n".join([*dict.fromkeys(certificates), b""])
 
 
 def _merged_file(named: tuple[Path, ...]) -> Path | None:

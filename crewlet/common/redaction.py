@@ -107,8 +107,8 @@ def suggests_secret(name: str) -> bool:
 
 def is_setting(name: str, value: str) -> bool:
     """Whether a variable is known to hold no secret, as `APP_ENV=production` does."""
-    found = None if suggests_secret(name) else _SETTING.fullmatch(value)
-    return found is not None and not _looks_random(found["path"] or "")
+    match = None if suggests_secret(name) else _SETTING.fullmatch(value)
+    return match is not None and not _looks_random(match["path"] or "")
 
 
 def is_secret(name: str, value: str) -> bool:
@@ -127,8 +127,10 @@ def _looks_random(value: str) -> bool:
 
 def node_secrets() -> set[str]:
     """The secrets that the node itself uses: the registered ones and crewlet's own variables."""
-    own = {os.environ.get(name, "") for name in os.environ if OWN_VARIABLE.fullmatch(name)}
-    return (own | _registered) - {""}
+    own_variables = {
+        os.environ.get(name, "") for name in os.environ if OWN_VARIABLE.fullmatch(name)
+    }
+    return (own_variables | _registered) - {""}
 
 
 def known_secrets(*, with_doubtful: bool = False) -> list[str]:
@@ -139,9 +141,9 @@ def known_secrets(*, with_doubtful: bool = False) -> list[str]:
     """
     variables = ((name, os.environ.get(name, "")) for name in filter(is_secret_name, os.environ))
     named = {value for name, value in variables if with_doubtful or is_secret(name, value)}
-    found = {value.strip() for value in named | _registered}
+    secrets = {value.strip() for value in named | _registered}
     # If a shorter secret inside a longer one went first, the rest of the longer would show.
-    return sorted((value for value in found if len(value) >= MIN_LENGTH), key=len, reverse=True)
+    return sorted((value for value in secrets if len(value) >= MIN_LENGTH), key=len, reverse=True)
 
 
 def redacted(text: str, secrets: Iterable[str] | None = None) -> str:

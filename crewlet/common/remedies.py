@@ -47,9 +47,9 @@ _QUOTED: Final = re.compile(r"`(crewlet [^`]{1,200})`")
 
 def remedy(*words: str) -> Remedy:
     """Return the remedy with these words after `crewlet`. They must fit one of COMMANDS."""
-    found = _fitting(shlex.join(("crewlet", *words)), list(words))
-    assert found is not None, words
-    return found
+    match = _matching_remedy(shlex.join(("crewlet", *words)), list(words))
+    assert match is not None, words
+    return match
 
 
 def set_secret(name: str) -> Remedy:
@@ -63,36 +63,36 @@ def set_secret(name: str) -> Remedy:
 
 def remedies_in(advice: str) -> tuple[Remedy, ...]:
     """Return a remedy for each known `crewlet` command in backticks in the text `advice`."""
-    found = map(remedy_of, dict.fromkeys(_QUOTED.findall(advice)))
-    return tuple(filter(None, found))
+    remedies = map(remedy_of, dict.fromkeys(_QUOTED.findall(advice)))
+    return tuple(filter(None, remedies))
 
 
 def remedy_of(command: str) -> Remedy | None:
     """Return None for a command that has no button, has other options, or has a placeholder."""
     try:
-        given = shlex.split(command)[1:]
+        words = shlex.split(command)[1:]
     except ValueError:
         return None
-    return _fitting(command, given)
+    return _matching_remedy(command, words)
 
 
-def _fitting(command: str, given: list[str]) -> Remedy | None:
+def _matching_remedy(command: str, words: list[str]) -> Remedy | None:
     for pattern, label, verb in COMMANDS:
-        if (args := _arguments(pattern.split(), given)) is not None:
+        if (args := _arguments(pattern.split(), words)) is not None:
             is_only_a_retry = args.get("reason") in _OUTAGES
             return Remedy(command, "Try now" if is_only_a_retry else label, verb, args)
     return None
 
 
-def _arguments(pattern: list[str], given: list[str]) -> dict[str, Any] | None:
-    """Match the `given` words to a pattern of COMMANDS, and return the arguments, or None.
+def _arguments(pattern: list[str], words: list[str]) -> dict[str, Any] | None:
+    """Match the `words` to a pattern of COMMANDS, and return the arguments, or None.
 
     A placeholder that was not filled in, such as HANDLE itself, does not match.
     """
-    if len(pattern) != len(given):
+    if len(pattern) != len(words):
         return None
     args: dict[str, Any] = {}
-    for name, value in zip(pattern, given, strict=True):
+    for name, value in zip(pattern, words, strict=True):
         if name.isupper() and value != name and not value.startswith("-"):
             args[name.lower()] = [value] if name == "IDS" else value
         elif name.isupper() or name != value:

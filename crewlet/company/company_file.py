@@ -47,9 +47,9 @@ def replace_text(path: Path, old: str, new: str) -> None:
     target = path.resolve()
     status = target.stat()
     with target.open("rb") as file:
-        location = codecs.BOM_UTF8 * (file.read(len(codecs.BOM_UTF8)) == codecs.BOM_UTF8)
+        bom = codecs.BOM_UTF8 * (file.read(len(codecs.BOM_UTF8)) == codecs.BOM_UTF8)
     with disk.replacing(target) as out:
-        out.write(location + new.encode())
+        out.write(bom + new.encode())
         with suppress(PermissionError):
             os.fchown(out.fileno(), status.st_uid, status.st_gid)
         os.fchmod(out.fileno(), status.st_mode & 0o7777)

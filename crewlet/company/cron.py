@@ -86,9 +86,9 @@ def instants(cron: str, zone: str, after: datetime) -> Iterator[datetime]:
     """Yield each due instant (UTC) after `after`, in order. Ends if none comes within 50 years."""
     fields = cron.split()
     fixed = not fields[0].startswith("*") and not fields[1].startswith("*")
-    found = _fixed if fixed else _interval
+    instants_of = _fixed if fixed else _interval
     last = after
-    for instant in found(cron, ZoneInfo(zone), after):
+    for instant in instants_of(cron, ZoneInfo(zone), after):
         if instant > last:
             last = instant
             yield instant
@@ -109,21 +109,21 @@ def _fixed(cron: str, zone: ZoneInfo, after: datetime) -> Iterator[datetime]:
 
 def _interval(cron: str, zone: ZoneInfo, after: datetime) -> Iterator[datetime]:
     """Instants of an interval rule. Those in the second pass of an hour are queued until due."""
-    second: deque[datetime] = deque()
-    for wall in CronSim(cron, _wall(after, zone) - _turned_back(after, zone)):
+    second_pass: deque[datetime] = deque()
+    for wall in CronSim(cron, _wall(after, zone) - _upcoming_shift_back(after, zone)):
         if not _exists(wall, zone):
             continue
         first = _first(wall, zone)
         again = _instant(wall.replace(fold=1), zone)
-        while second and second[0] < first:
-            yield second.popleft()
+        while second_pass and second_pass[0] < first:
+            yield second_pass.popleft()
         yield first
         if again != first:
-            second.append(again)
-    yield from second
+            second_pass.append(again)
+    yield from second_pass
 
 
-def _turned_back(after: datetime, zone: ZoneInfo) -> timedelta:
+def _upcoming_shift_back(after: datetime, zone: ZoneInfo) -> timedelta:
     """How far the clocks go back shortly after `after`; zero if they do not."""
     now = _offset(after, zone)
     soon = _offset(after + _FOLD, zone)

@@ -82,9 +82,9 @@ def rules_of(entry: str) -> list[Rule]:
 
 def split_port(text: str) -> tuple[str, int]:
     """Return the host in its normal form, and the port or 0. Raises ValueError."""
-    found = _WITH_PORT.fullmatch(text)
-    host, port = (found[1], int(found[2])) if found else (text, 0)
-    if found and not 0 < port < 65536:
+    with_port = _WITH_PORT.fullmatch(text)
+    host, port = (with_port[1], int(with_port[2])) if with_port else (text, 0)
+    if with_port and not 0 < port < 65536:
         raise ValueError(text)
     return host.strip("[]").lower().removesuffix("."), port
 

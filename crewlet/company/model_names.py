@@ -60,9 +60,9 @@ def family_of(model: str, assumed: str = "") -> tuple[str, tuple[int, int]]:
 
     With `assumed`, any other model counts as the newest of that family.
     """
-    if found := _FAMILY.search(model.lower()):
-        return found[1], (int(found[2]), int(found[3] or 0))
-    family = found[1] if (found := _WITHOUT_VERSION.search(model.lower())) else assumed
+    if match := _FAMILY.search(model.lower()):
+        return match[1], (int(match[2]), int(match[3] or 0))
+    family = match[1] if (match := _WITHOUT_VERSION.search(model.lower())) else assumed
     return family, NEWEST if family else (0, 0)
 
 
@@ -77,8 +77,8 @@ def current_of(model: str, assumed: str = "") -> str:
 
     A name such as `qwen3-claude-4.6-distilled` only mentions a vendor's model.
     """
-    found = re.search(rf"{_START}(claude|gpt|gemini)-", model.lower())
-    family = family_of(model)[0] if found else assumed
+    match = re.search(rf"{_START}(claude|gpt|gemini)-", model.lower())
+    family = family_of(model)[0] if match else assumed
     return next((one for one in CURRENT.values() if family and one.startswith(family)), "")
 
 

@@ -541,9 +541,9 @@ def _lease(record: SectionValues, report: Report) -> Timing:
     block = record.record("lease")
     if block is None:
         return Timing()
-    given = {word: float(block.number(word, 0.0)) for word in _LEASE if word in block.values}
+    stated = {word: float(block.number(word, 0.0)) for word in _LEASE if word in block.values}
     try:
-        return scaled(given.get("ttl_s"), given.get("renew_s"), given.get("margin_s"))
+        return scaled(stated.get("ttl_s"), stated.get("renew_s"), stated.get("margin_s"))
     except ValueError as error:
         if all(word in block.values for word in block.locations):  # else already reported
             report.add(block.location, block.path, str(error))

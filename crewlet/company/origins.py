@@ -12,7 +12,10 @@ _PORTS: Final = {"http": 80, "https": 443}
 
 
 def origin_of(url: str) -> str:
-    """Return the scheme, host and port, equal for all spellings. An invalid URL is returned."""
+    """Return the scheme, host and port, equal for all spellings of a URL.
+
+    An invalid URL is returned unchanged.
+    """
     with suppress(ValueError):
         parts = urlsplit(url)
         return f"{parts.scheme}://{parts.hostname}:{parts.port or _PORTS.get(parts.scheme)}"

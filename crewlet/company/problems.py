@@ -82,7 +82,10 @@ class Report:
         self._errors[VariableProblem(**structs.asdict(problem))] = None
 
     def add_unless_stored(self, location: Location, path: str, message: str) -> None:
-        """Record that a key is missing. A revision opens, and fails only where it needs it."""
+        """Record that a key is missing, unless the text is a stored revision.
+
+        Such a revision must still open. It fails only where the key is needed.
+        """
         if not self.is_stored:
             self.add(location, path, message)
 
@@ -131,13 +134,15 @@ class Report:
             severity=severity,
         )
 
-    def _first(self, found: list[Problem]) -> list[Problem]:
-        found.sort(key=lambda problem: (problem.line, problem.column))
-        more = len(found) - MAX_PROBLEMS
+    def _first(self, problems: list[Problem]) -> list[Problem]:
+        problems.sort(key=lambda problem: (problem.line, problem.column))
+        more = len(problems) - MAX_PROBLEMS
         if more <= 0:
-            return found
-        rest = self._problem(Location(), "", f"and {more} more; fix these first", found[0].severity)
-        return [*found[:MAX_PROBLEMS], rest]
+            return problems
+        rest = self._problem(
+            Location(), "", f"and {more} more; fix these first", problems[0].severity
+        )
+        return [*problems[:MAX_PROBLEMS], rest]
 
     def __bool__(self) -> bool:
         return bool(self._errors)

@@ -110,8 +110,7 @@ class SectionValues:
         return value if isinstance(value, _NamedSections) else {}
 
     def onto[S: Struct](self, defaults: S, **fields: object) -> S:
-        """Return a copy of `defaults` in which each key of the file sets the field of the same
-        name.
+        """Return a copy of `defaults` in which each key of the file sets the field of that name.
 
         `fields` override both. A value of the shape `text` is stripped of white space.
         """
@@ -235,13 +234,13 @@ class SectionReader:
                 return self._mapping(node, key.item, path)
             case shape, Text() if shape not in _CONTAINERS:
                 return self._scalar(node, key, path)
-        hint = self._slip(node, key) or self._form(key, path.rpartition(".")[2])
+        hint = self._typo_hint(node, key) or self._example_hint(key, path.rpartition(".")[2])
         self._report.add(
             node.location, path, f"{_wanted(key)} is needed here, not {_kind(node)}{hint}"
         )
         return None
 
-    def _slip(self, node: Node, key: Key) -> str:
+    def _typo_hint(self, node: Node, key: Key) -> str:
         """Return the typing mistake that gave a node its wrong shape, as the end of a message."""
         if key.shape in ("line", "text") and not isinstance(node, Text) and node.advice:
             return node.advice
@@ -253,7 +252,7 @@ class SectionReader:
         word, colon, _ = first.text.partition(":")
         return typos.COLON if colon and _canonical(word, self._sections.get(key.of, {})) else ""
 
-    def _form(self, key: Key, name: str) -> str:
+    def _example_hint(self, key: Key, name: str) -> str:
         """Return an example of a list or mapping, as the end of a message; or ''."""
         if key.shape in ("lines", "filters", "mapping"):
             return _example(name, key)
@@ -261,13 +260,13 @@ class SectionReader:
             return "; write `handler: {command: ./work.sh}` or `handler: {python: work:answer}`"
         if not key.of:
             return ""
-        if not (inner := self._smallest(key.of)):
+        if not (inner := self._smallest_example(key.of)):
             return f"; its keys are {', '.join(self._sections[key.of])}"
         if key.shape == "tables":
             return f"; write each entry like `- {inner}`"
         return f"; for example `{name}: {f'{{NAME: {inner}}}' if key.shape == 'named' else inner}`"
 
-    def _smallest(self, section: str) -> str:
+    def _smallest_example(self, section: str) -> str:
         """Return a section's required keys, or else its first, with their examples."""
         keys = {name: key for name, key in self._sections[section].items() if key.example}
         names = [name for name, key in keys.items() if key.required] or list(keys)[:1]
@@ -283,7 +282,7 @@ class SectionReader:
             if isinstance(item, Table):
                 records.append(self.record(item, key.of, inner))
             else:
-                hint = self._slip(item, key) or self._form(key, "")
+                hint = self._typo_hint(item, key) or self._example_hint(key, "")
                 self._report.add(
                     item.location,
                     inner,
@@ -353,7 +352,7 @@ class SectionReader:
         """Split a command string into words before expansion, so a variable stays one word."""
         path = joined(record.path, name)
         self._warn_of_typing(node, path)
-        if fault := _unset(node):
+        if fault := _no_value_fault(node):
             self._report.add(node.location, path, fault)
             return
         try:
@@ -374,7 +373,7 @@ class SectionReader:
             and (doubt := typos.name_doubt(node.text))
         ):
             self._report.warn(node.location, path, doubt)
-        fault = _unset(node)
+        fault = _no_value_fault(node)
         if not fault:
             try:
                 apps = self._apps if key.takes_app else None
@@ -473,7 +472,7 @@ def _misread(node: Text, wanted: str) -> str:
     return f"{wanted} is needed here; read as the text {shown(node.text)}"
 
 
-def _unset(node: Text) -> str:
+def _no_value_fault(node: Text) -> str:
     """Return an error message if YAML reads the node as 'no value', or else ''."""
     if not node.plain:
         return ""

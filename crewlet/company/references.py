@@ -42,9 +42,9 @@ class Reference(Struct, frozen=True):
 
 def references(company: SectionValues, directory: Directory) -> tuple[Reference, ...]:
     """Return the valid references. The company's handler counts only if an agent uses it."""
-    found = [*_handlers(company, directory), *_lookups(company), *_providers(company)]
+    all_references = [*_handlers(company, directory), *_lookups(company), *_providers(company)]
     refused = directory.report.error_paths()
-    return tuple(each for each in found if each.path not in refused)
+    return tuple(each for each in all_references if each.path not in refused)
 
 
 def _handlers(company: SectionValues, directory: Directory) -> Iterator[Reference]:

@@ -61,16 +61,16 @@ async def as_written(value: Secret) -> str:
 
 def secrets_in(*values: object) -> list[str]:
     """Return the text of each `Secret` in the values, at any depth of structs and collections."""
-    found = []
+    texts = []
     for value in values:
         if not value or isinstance(value, str | Masked):
             continue
         if isinstance(value, Secret):
-            found.append(value.reveal())
+            texts.append(value.reveal())
         elif isinstance(value, Struct):
-            found += secrets_in(*structs.astuple(value))
+            texts += secrets_in(*structs.astuple(value))
         elif isinstance(value, tuple | list | set | frozenset):
-            found += secrets_in(*value)
+            texts += secrets_in(*value)
         elif isinstance(value, Mapping):
-            found += secrets_in(*value.values())
-    return found
+            texts += secrets_in(*value.values())
+    return texts

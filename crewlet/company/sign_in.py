@@ -83,14 +83,14 @@ SIGN_IN_SECTIONS: Final[Mapping[str, Section]] = {
 def read_sign_in(dashboard: SectionValues) -> dict[str, object]:
     """Return the three fields of `DashboardSettings`."""
     oidc, proxy, join = (dashboard.record(key) for key in SIGN_IN_KEYS)
-    found: dict[str, object] = dict.fromkeys(SIGN_IN_KEYS)
+    fields: dict[str, object] = dict.fromkeys(SIGN_IN_KEYS)
     if oidc is not None:
-        found["oidc"] = oidc.onto(OidcSettings(issuer="", client_id=""))
+        fields["oidc"] = oidc.onto(OidcSettings(issuer="", client_id=""))
     if proxy is not None:
-        found["proxy"] = proxy.onto(ProxySettings(header="", secret=Secret("")))
+        fields["proxy"] = proxy.onto(ProxySettings(header="", secret=Secret("")))
     if join is not None:
-        found["join"] = join.onto(JoinSettings(domain=""))
-    return found
+        fields["join"] = join.onto(JoinSettings(domain=""))
+    return fields
 
 
 def sign_in_faults(

@@ -85,8 +85,8 @@ def _cause(
     lacks_colon = "could not find expected ':'" in problem
     suspects = (before, at.line) if "mapping values" in problem else (at.line,)
     for number in (context.line,) if lacks_colon else suspects:
-        if found := _bad_start(number, lines.get(number, "")):
-            return found
+        if mistake := _bad_start(number, lines.get(number, "")):
+            return mistake
     if lacks_colon:
         return context, (
             "this line has no `key: `; add the ':', or indent the line further if it continues "
@@ -108,7 +108,7 @@ def _cause(
 
 def _bad_start(number: int, line: str) -> tuple[Location, str] | None:
     """Return the mistake with which a line starts (see `_START_OF_LINE`), or None."""
-    start = _content(line)
+    start = _content_start(line)
     for pattern, message in _START_OF_LINE:
         if re.match(pattern, line[start:]):
             return Location(number, start + 1), message
@@ -137,7 +137,7 @@ def _misaligned(lines: dict[int, str], at: Location) -> str:
         levels = {_indent(each) for each in lines.values() if _is_item(each)}
     else:
         kind = "keys"
-        levels = {_content(each) for each in lines.values()}
+        levels = {_content_start(each) for each in lines.values()}
     near = sorted(levels - {indent}, key=lambda level: (abs(level - indent), -level))[:1]
     hint = f"; the nearest {kind} above start in column {near[0] + 1}" if near else ""
     return f"the indentation of this line fits no block above it{hint}"
@@ -148,7 +148,7 @@ def _runs_on(above: str, before: int, line: str, number: int) -> tuple[Location,
 
     `above` is that text's line and `before` its number. `line` and `number` are the key's.
     """
-    start = _content(above)
+    start = _content_start(above)
     if re.fullmatch(_KEY, above[start:].rstrip()):
         return Location(before, len(above.rstrip()) + 1), "a ':' is missing after this key"
     if ":" not in above and _indent(line) <= start:
@@ -208,13 +208,13 @@ def odd_spaces(text: str) -> list[tuple[Location, str]]:
     """Find unusual spaces in the indentation, and around the ':' of a key."""
     if text.isascii():
         return []
-    found = []
+    mistakes = []
     for number, line in _structure(text):
         match = _ODD_SPACE.match(line)
         # After a bare word the space may be inside a list entry's text, as in "- Dr. Who".
         if match and not (match[0][-2:-1].isalnum() and line[match.end() :][:1] != ":"):
-            found.append((Location(number, match.start(1) + 1), _odd_space(match[1])))
-    return found
+            mistakes.append((Location(number, match.start(1) + 1), _odd_space(match[1])))
+    return mistakes
 
 
 def _odd_space(character: str) -> str:
@@ -289,7 +289,9 @@ def _structure(text: str) -> Iterator[tuple[int, str]]:
         if line.lstrip(" ").startswith("#"):
             continue
         if _BLOCK_HEADER.search(line):
-            block = _content(line) if _value_start(line) > _content(line) else _indent(line)
+            block = (
+                _content_start(line) if _value_start(line) > _content_start(line) else _indent(line)
+            )
         yield number, line
 
 
@@ -298,10 +300,10 @@ def _indent(line: str) -> int:
 
 
 def _is_item(line: str) -> bool:
-    return _content(line) > _indent(line)
+    return _content_start(line) > _indent(line)
 
 
-def _content(line: str) -> int:
+def _content_start(line: str) -> int:
     """Return the index after the indentation and the list dashes."""
     lead = _LEAD.match(line)
     return lead.end() if lead else 0
@@ -309,5 +311,5 @@ def _content(line: str) -> int:
 
 def _value_start(line: str) -> int:
     """Return the index after the line's `key: `, or after its list dashes if it has no key."""
-    entry = _ENTRY.match(line, _content(line))
-    return entry.end() if entry else _content(line)
+    entry = _ENTRY.match(line, _content_start(line))
+    return entry.end() if entry else _content_start(line)

@@ -158,9 +158,9 @@ def blame_odd_spaces(source: str | bytes, report: Report) -> None:
     They change the structure, so the other errors would mislead.
     """
     text = text_of(source, Report(report.file)) if report else None
-    if text and (found := typos.odd_spaces(text)):
+    if text and (odd_spaces := typos.odd_spaces(text)):
         report.clear()
-        for location, message in found:
+        for location, message in odd_spaces:
             report.add(location, "", message)
 
 
@@ -208,8 +208,11 @@ def _tabs_as_spaces(text: str) -> str:
 
 
 def _events(text: str) -> Iterator[yaml.Event]:
-    """The parser's events. If libyaml meets an error, the Python parser takes over from there, so
-    that an error reads the same in a file of any size."""
+    """Yield the parser's events.
+
+    If libyaml meets an error, the Python parser takes over from there. So an error reads the same
+    in a file of any size.
+    """
     parsed = 0
     if len(text) > LIBYAML_ABOVE and yaml.__with_libyaml__:
         try:
@@ -265,13 +268,13 @@ class _Builder:
         if depth > MAX_DEPTH:
             self._refuse(event, f"the nesting is deeper than {MAX_DEPTH} levels")
         if isinstance(event, yaml.ScalarEvent):
-            made = _SizedNode(self._value(event), 1, 1)
+            built = _SizedNode(self._value(event), 1, 1)
         elif isinstance(event, yaml.SequenceStartEvent):
-            made = self._items(event, depth)
+            built = self._items(event, depth)
         else:
-            made = self._table(event, depth)
-        self._remember(event, made)
-        return made
+            built = self._table(event, depth)
+        self._remember(event, built)
+        return built
 
     def _value(self, event: yaml.ScalarEvent) -> Text:
         if event.style:
@@ -290,26 +293,26 @@ class _Builder:
         advice = typos.bracket(self._source, _span(start)[0]) if flow else ""
         return advice and f"; {advice}"
 
-    def _remember(self, event: yaml.Event, made: _SizedNode) -> None:
+    def _remember(self, event: yaml.Event, built: _SizedNode) -> None:
         """Store the node under its anchor (`&name`), if it has one, for later aliases."""
         if isinstance(event, NodeEvent) and event.anchor:
-            self._anchors[event.anchor] = made
+            self._anchors[event.anchor] = built
 
     def _items(self, start: yaml.Event, depth: int) -> _SizedNode:
-        made: list[_SizedNode] = []
+        built: list[_SizedNode] = []
         while not isinstance(event := self._next(), yaml.SequenceEndEvent):
-            made.append(self._node(event, depth + 1))
+            built.append(self._node(event, depth + 1))
         return _sized(
-            Items(tuple(each.node for each in made), _position(start), self._advice(start)), made
+            Items(tuple(each.node for each in built), _position(start), self._advice(start)), built
         )
 
     def _table(self, start: yaml.Event, depth: int) -> _SizedNode:
-        made: list[_SizedNode] = []
+        built: list[_SizedNode] = []
         entries: dict[str, tuple[Text, Node]] = {}
         while not isinstance(event := self._next(), yaml.MappingEndEvent):
             key = self._key(event)
             value = self._node(self._next(), depth + 1)
-            made.append(value)
+            built.append(value)
             if key.text in entries:
                 first = entries[key.text][0].location.line
                 self._report.add(
@@ -319,7 +322,7 @@ class _Builder:
                 )
             else:
                 entries[key.text] = (key, value.node)
-        return _sized(Table(tuple(entries.values()), _position(start), self._advice(start)), made)
+        return _sized(Table(tuple(entries.values()), _position(start), self._advice(start)), built)
 
     def _key(self, event: yaml.Event) -> Text:
         if not isinstance(event, yaml.ScalarEvent):

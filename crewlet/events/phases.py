@@ -52,13 +52,13 @@ def summed_by_model(rounds: Iterable[Round]) -> tuple[Round, ...]:
     added = ("ms", "input_tokens", "output_tokens", "cached_tokens", "cache_write_tokens")
     for one in rounds:
         key = one.model, one.cost_usd is None
-        known = sums.get(key) or Round()
+        so_far = sums.get(key) or Round()
         sums[key] = structs.replace(
             one,
-            **{name: getattr(known, name) + getattr(one, name) for name in added},
-            cost_usd=None if one.cost_usd is None else one.cost_usd + (known.cost_usd or 0.0),
-            estimated=known.estimated or one.estimated,
-            guessed=known.guessed or one.guessed,
+            **{name: getattr(so_far, name) + getattr(one, name) for name in added},
+            cost_usd=None if one.cost_usd is None else one.cost_usd + (so_far.cost_usd or 0.0),
+            estimated=so_far.estimated or one.estimated,
+            guessed=so_far.guessed or one.guessed,
         )
     return tuple(sums.values())
 

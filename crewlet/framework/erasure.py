@@ -29,9 +29,9 @@ def parts_of_question(channel: str, asker: str, colleague: str) -> list[Part]:
 
 
 class ByEvents(Struct, frozen=True):
-    """For a row that only the events with this `name` lead to.
+    """Indexes a row that can be found only through the events with this `name`.
 
-    Once the broker has lost those, each erasure gets the row.
+    Once the broker no longer has those events, every erasure reads the row.
     """
 
     name: str
@@ -56,7 +56,7 @@ class TableIndex[T](Struct, frozen=True):
         return f"{self.purpose}:{self.table.name}"
 
     def keys_in(self, scope: Scope) -> set[str]:
-        """Return the keys that the last search has found. Only `find`, `kept` and `erase` may."""
+        """Return the keys that the last search found. Call it only in `find`, `kept` or `erase`."""
         return scope.rows[self.name]
 
     async def rows_of(self, store: Store, scope: Scope) -> list[Row[T]]:

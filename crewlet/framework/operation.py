@@ -1,4 +1,4 @@
-"""Declares a *verb*: one operation of a node, such as `seat.pause`, with its arguments.
+"""Declares a verb: one operation of a node, such as `seat.pause`, with its arguments.
 
 One declaration serves the node's socket, the command line, HTTP and an operator's assistant. The
 argument structs that several verbs share are here too.

@@ -1,4 +1,4 @@
-"""Pages a listing that has all open things, and only the latest of those that have ended."""
+"""Pages a listing that shows all open entries, but only the latest of those that have ended."""
 
 from collections.abc import Callable, Sequence
 from datetime import datetime

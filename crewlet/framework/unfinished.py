@@ -27,7 +27,10 @@ How = Literal["gave_up", "check_failed", "unpushed", "at_limit", "unread"]
 
 
 class Start(Struct, frozen=True):
-    """`way` is `schedule NAME`, `task`, `colleague`, `note` or a source. `text` is for people."""
+    """What started a task.
+
+    `way` is `schedule NAME`, `task`, `colleague`, `note` or a source. `text` is for people.
+    """
 
     way: str
     text: str

@@ -17,7 +17,7 @@ from crewlet.sources import Notification, native
 from crewlet.sources.chats import CHATS
 from crewlet.sources.generic.rule import PREFIX
 
-_TALK: Final = ("comment", "note", "pull_request_review.")
+_TALK_EVENT_PARTS: Final = ("comment", "note", "pull_request_review.")
 """Parts of the event types that only say something: comments and reviews, also edits of them."""
 
 _BOT_NAME: Final = re.compile(r"(?i)\[bot\]$|^(?:project|group)_\d+_bot|^service_account_")
@@ -64,88 +64,97 @@ def act_of(event: Event, company: Company, *, if_said: bool = False) -> Act | No
     """
     if event.type != types.EXTERNAL_NOTIFICATION:
         return None
-    found = event.value("notification", Notification, None)
-    if found is None or (if_said and not _said(found)):
+    notification = event.value("notification", Notification, None)
+    if notification is None or (if_said and not _new_message_text(notification)):
         return None
-    return act_in(found, company, event.value("delivery", str, "") or event.id)
+    return act_in(notification, company, event.value("delivery", str, "") or event.id)
 
 
-def act_in(found: Notification, company: Company, delivery: str = "") -> Act:
+def act_in(notification: Notification, company: Company, delivery: str = "") -> Act:
     """Return the act of a notification. `delivery` is its id if the vendor gives none."""
-    seat = seat_of(found, company, found.sender)
-    if native.is_native(found.source):
-        return _native_act(found, seat)
-    if found.metadata.get(SENDER_DISABLED):
+    seat = seat_of(notification, company, notification.sender)
+    if native.is_native(notification.source):
+        return _native_act(notification, seat)
+    if notification.metadata.get(SENDER_DISABLED):
         seat = None
-    is_bot = _is_bot(found)
+    is_bot = _is_bot(notification)
     # The sender of a custom webhook is not verified: it is only a field of the payload.
-    verified = not is_bot and not found.source.startswith(PREFIX)
+    verified = not is_bot and not notification.source.startswith(PREFIX)
     return Act(
-        id=found.occurrence or delivery,
+        id=notification.occurrence or delivery,
         agent=seat.handle if seat is not None and seat.kind == "agent" else "",
         person=seat.handle if seat is not None and seat.kind == "human" and verified else "",
         is_bot=is_bot,
-        is_talk=_is_talk(found),
-        failed_ci=bool(failed_pusher(found, company)),
-        said=_said(found),
+        is_talk=_is_talk(notification),
+        failed_ci=bool(failed_pusher(notification, company)),
+        said=_new_message_text(notification),
     )
 
 
-def is_agents_comment(found: Notification, company: Company) -> bool:
+def is_agents_comment(notification: Notification, company: Company) -> bool:
     """Whether the notification is an agent's comment, review or chat message at a vendor."""
-    if not found.conversation_identity or native.is_native(found.source) or not _is_talk(found):
+    if (
+        not notification.conversation_identity
+        or native.is_native(notification.source)
+        or not _is_talk(notification)
+    ):
         return False
-    seat = seat_of(found, company, found.sender)
+    seat = seat_of(notification, company, notification.sender)
     return seat is not None and seat.kind == "agent"
 
 
-def _native_act(found: Notification, seat: SeatLike | None) -> Act:
+def _native_act(notification: Notification, seat: SeatLike | None) -> Act:
     """Return an act in the tracker or the pages.
 
     Only a change of an item's state, or its unblocking, is progress. Any other change counts as
     talk, even a new assignee.
     """
-    role = found.metadata.get("author_role")
-    unblocked = found.metadata.get("reason") == native.UNBLOCKED
-    has_no_seat = role == "operator" and found.sender.startswith("operator:")
+    role = notification.metadata.get("author_role")
+    unblocked = notification.metadata.get("reason") == native.UNBLOCKED
+    has_no_seat = role == "operator" and notification.sender.startswith("operator:")
     return Act(
-        id=found.occurrence,
-        agent=found.sender if role == "seat" else "",
+        id=notification.occurrence,
+        agent=notification.sender if role == "seat" else "",
         person=seat.handle if seat and seat.kind == "human" and role == "operator" else "",
         is_bot=role == "system",
-        is_talk=not (found.metadata.get("progress") is True or unblocked),
-        said=_said(found),
-        operator=found.sender.removeprefix("operator:") if has_no_seat else "",
-        namesake_of=str(found.metadata.get(native.NAMESAKE_OF, "")),
-        is_at_vendor=native.COPIED in found.metadata,
+        is_talk=not (notification.metadata.get("progress") is True or unblocked),
+        said=_new_message_text(notification),
+        operator=notification.sender.removeprefix("operator:") if has_no_seat else "",
+        namesake_of=str(notification.metadata.get(native.NAMESAKE_OF, "")),
+        is_at_vendor=native.COPIED in notification.metadata,
     )
 
 
-def _said(found: Notification) -> str:
+def _new_message_text(notification: Notification) -> str:
     """Return the text of the message that the act has added, or '' if it added none."""
-    if native.is_native(found.source):
-        return native.comment_of(found)
-    return found.body if _is_new_message(found) else ""
+    if native.is_native(notification.source):
+        return native.comment_of(notification)
+    return notification.body if _is_new_message(notification) else ""
 
 
-def _is_bot(found: Notification) -> bool:
-    stated = found.metadata.get("bot") is True or found.metadata.get("sender_type") == "Bot"
-    return stated or _BOT_NAME.search(found.sender) is not None
+def _is_bot(notification: Notification) -> bool:
+    stated = (
+        notification.metadata.get("bot") is True
+        or notification.metadata.get("sender_type") == "Bot"
+    )
+    return stated or _BOT_NAME.search(notification.sender) is not None
 
 
-def _is_talk(found: Notification) -> bool:
-    if found.source == "jira":
-        return bool(found.metadata.get("comment"))
-    return found.source in CHATS or any(part in found.event_type for part in _TALK)
+def _is_talk(notification: Notification) -> bool:
+    if notification.source == "jira":
+        return bool(notification.metadata.get("comment"))
+    return notification.source in CHATS or any(
+        part in notification.event_type for part in _TALK_EVENT_PARTS
+    )
 
 
-def _is_new_message(found: Notification) -> bool:
-    match found.source:
+def _is_new_message(notification: Notification) -> bool:
+    match notification.source:
         case "gitlab":
-            return ":note:" in found.occurrence
+            return ":note:" in notification.occurrence
         case "jira":
-            return found.metadata.get("comment") == "created"
+            return notification.metadata.get("comment") == "created"
         case "plane":
-            return found.event_type.endswith("comment.created")
+            return notification.event_type.endswith("comment.created")
         case _:
-            return found.event_type in _NEW_MESSAGES.get(found.source, ())
+            return notification.event_type in _NEW_MESSAGES.get(notification.source, ())

@@ -59,12 +59,15 @@ def own_and_quoted(said: str) -> tuple[str, str]:
     count as a plain yes, because the attachment may hold a condition.
     """
     typed, attachments = ATTACHED_PART.subn("", said)
-    own, quoted = _parted(typed)
+    own, quoted = _split_quotes(typed)
     return (f"{own}\n{ATTACHED}".lstrip() if attachments else own), quoted
 
 
-def _parted(message: str) -> tuple[str, str]:
-    """Return the own and the quoted words. A text longer than MAX_READ is returned unsplit."""
+def _split_quotes(message: str) -> tuple[str, str]:
+    """Return the own and the quoted words.
+
+    A text longer than MAX_READ is returned unsplit.
+    """
     if len(message) > MAX_READ:
         return message, ""
     text, *earlier = _EARLIER_MAIL.split(message.replace("\r\n", "\n"), maxsplit=1)
@@ -83,7 +86,7 @@ def own_words(said: str) -> str:
     if len(said) > MAX_READ:
         return ""
     text = _LIST.sub(_less_indented, ATTACHED_PART.sub("", said).replace("\r\n", "\n"))
-    return _parted(_CODE_BLOCK.sub("", text))[0]
+    return _split_quotes(_CODE_BLOCK.sub("", text))[0]
 
 
 def _less_indented(items: re.Match[str]) -> str:

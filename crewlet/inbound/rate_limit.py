@@ -19,7 +19,7 @@ from crewlet.errors import StoreUnavailable
 SKEW_S: Final = 2
 """Clock skew between nodes, in seconds, within which they still count in the same window."""
 
-LET: Final = "let"
+ALLOWED: Final = "let"
 DROPPED: Final = "dropped"
 """The decisions on a notification. One is stored, and reused if the delivery is retried.
 
@@ -81,7 +81,7 @@ class RateLimiter:
         The opposite order would count it twice.
         """
         previous = await DECISIONS.get(self._store, wake)
-        await DECISIONS.put(self._store, wake, previous or LET, check=False)
+        await DECISIONS.put(self._store, wake, previous or ALLOWED, check=False)
         if previous is not None:
             return previous != DROPPED
         count = partial(counted, second=int(at.timestamp()), limit=limit)

@@ -31,7 +31,7 @@ KEPT_S: Final = CLAIMS.age_s or 0.0
 SKEW_S: Final = 60.0
 """The event stream is read from this much earlier, because the broker has its own clock."""
 
-MOST: Final = 200_000
+MAX_IN_MEMORY: Final = 200_000
 """The most deliveries in memory, about 40 MB. Further ones are stored."""
 
 
@@ -67,17 +67,18 @@ class RecentDeliveries:
         self._sessions: dict[str, tuple[int, bool]] = {}  # by node: its epoch, and if it has ended
         self._alone = False
         self._stored_until = 0.0  # up to then the store may have deliveries that are not known here
-        self._loaded_under: int | None = None  # the epoch of the session that has read the events
+        # The epoch of the session that has read the events.
+        self._loaded_for_epoch: int | None = None
         self._loading: asyncio.Task[None] | None = None
 
     async def has(self, key: str) -> bool:
         """Whether the delivery is known to be routed. Raises BrokerError."""
         own = self._leases.session(self._node_id)
-        if (epoch := 0 if own is None else own.epoch) != self._loaded_under:
+        if (epoch := 0 if own is None else own.epoch) != self._loaded_for_epoch:
             if self._loading is None or self._loading.done():
                 self._loading = asyncio.create_task(self._load(epoch))
             await asyncio.wait({self._loading})
-            if self._loaded_under != epoch:
+            if self._loaded_for_epoch != epoch:
                 raise BrokerError("the recent deliveries could not be read")
         return self._until.get(key, 0.0) > self._clock.monotonic()
 
@@ -115,7 +116,7 @@ class RecentDeliveries:
         until = self._until
         while until and next(iter(until.values())) <= now:
             until.popitem(last=False)
-        if len(until) >= MOST:
+        if len(until) >= MAX_IN_MEMORY:
             self._expect_stored()
             return False
         until[key] = max(now + left_s, until.pop(key, 0.0))
@@ -128,7 +129,7 @@ class RecentDeliveries:
             async for page in self._broker.retained(topics.event(types.INBOUND_DELIVERY), since):
                 for body in page:
                     self._loaded(body)
-            self._loaded_under = epoch
+            self._loaded_for_epoch = epoch
 
     def _loaded(self, body: bytes) -> None:
         """Remember the delivery of one `inbound_delivery` event, unless it is too old."""

@@ -58,9 +58,9 @@ class Unreadable(CrewletError):
 
 def header(headers: Mapping[str, str], wanted: str) -> str:
     """Return a header's value, ignoring the case of its name, or ''."""
-    found = headers.get(wanted)
-    if isinstance(found, str):
-        return found
+    exact = headers.get(wanted)
+    if isinstance(exact, str):
+        return exact
     folded = wanted.lower()
     return next((value for key, value in headers.items() if key.lower() == folded), "")
 
@@ -96,7 +96,7 @@ def loads(data: bytes | str) -> Any:
         return msgspec.json.decode(data)
     except msgspec.DecodeError, UnicodeError:
         raw = data.encode() if isinstance(data, str) else data
-        mended = _ESCAPE.sub(lambda found: rb"\ufffd" if found["half"] else found[0], raw)
+        mended = _ESCAPE.sub(lambda match: rb"\ufffd" if match["half"] else match[0], raw)
         return msgspec.json.decode(_whole_characters(mended))
 
 

@@ -65,8 +65,10 @@ class VendorReading(Struct, frozen=True, kw_only=True):
 
 def compose(source: str, reading: VendorReading) -> Notification:
     """Build the notification for the extracted fields."""
-    own = {name.casefold() for name in reading.sender}
-    others = tuple(name for name in each_once(reading.addressed) if name.casefold() not in own)
+    sender_names = {name.casefold() for name in reading.sender}
+    others = tuple(
+        name for name in each_once(reading.addressed) if name.casefold() not in sender_names
+    )
     key = f"{source}:{reading.identity}" if reading.identity else ""
     verdict = _verdict(reading, others, key)
     aliases = {reading.sender[0]: reading.sender[1:]} if len(reading.sender) > 1 else {}
@@ -102,11 +104,11 @@ def bounded(description: str, limit: int = MAX_DESCRIPTION) -> str:
 
 def each_once(names: Iterable[str]) -> tuple[str, ...]:
     """Return the distinct, non-empty names in order, ignoring case."""
-    found: dict[str, str] = {}
+    by_folded: dict[str, str] = {}
     for name in names:
         if name:
-            found.setdefault(name.casefold(), name)
-    return tuple(found.values())
+            by_folded.setdefault(name.casefold(), name)
+    return tuple(by_folded.values())
 
 
 def kind_of(payload: object) -> str:

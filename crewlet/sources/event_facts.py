@@ -40,7 +40,7 @@ _API_ADDRESS: Final = re.compile(
 )
 """A URL of a vendor's API. Payloads have many, and they are dropped."""
 _NAMES: Final = ("login", "username", "full_name", "displayName", "display_name")
-_OF_VENDOR: Final = ("node_id", "avatar_url", "avatarUrls", "accountId")
+_ACCOUNT_KEYS: Final = ("node_id", "avatar_url", "avatarUrls", "accountId")
 """An object with one of these and a name is an account or a repository. The name says enough."""
 
 
@@ -75,11 +75,11 @@ def _left_out(names: Iterable[str]) -> str:
 class _Facts:
     """Reads one payload. Outer objects come first, so that a limit cuts only the details."""
 
-    def __init__(self, found: Notification) -> None:
-        self._found = found
+    def __init__(self, notification: Notification) -> None:
+        self._notification = notification
         self._unread: deque[tuple[str, Any]] = deque()
         self._missing: list[str] = []
-        self._room = MAX_CHARS
+        self._chars_left = MAX_CHARS
 
     def of(self, payload: Payload) -> str:
         """Return a text such as `ref: main; alert (state: open, number: 7); left out: token`."""
@@ -88,7 +88,7 @@ class _Facts:
             path, inner = self._unread.popleft()
             values = ", ".join(self._values(f"{path}.", inner))
             parts.append(values and f"{path} ({values})")
-            self._room -= len(parts[-1]) - len(values)
+            self._chars_left -= len(parts[-1]) - len(values)
         self._missing += (path for path, _ in self._unread)
         return "; ".join(filter(None, (*parts, _left_out(self._missing))))
 
@@ -97,7 +97,7 @@ class _Facts:
         entries = enumerate(inner, 1) if isinstance(inner, list) else inner.items()
         for name, value in islice(entries, MAX_ITEMS):
             key = str(name)[-_MAX_KEY_CHARS:]
-            if isinstance(value, dict) and any(one in value for one in _OF_VENDOR):
+            if isinstance(value, dict) and any(one in value for one in _ACCOUNT_KEYS):
                 value = fields.first(fields.text(value, one) for one in _NAMES) or value
             if not self._is_news(prefix, key, value):
                 continue
@@ -105,19 +105,21 @@ class _Facts:
                 self._missing.append(prefix + key)
             elif isinstance(value, dict | list):
                 self._unread.append((prefix + key, value))
-            elif len(fact := f"{key}: {_text(value)}") + len(prefix) > self._room:
+            elif len(fact := f"{key}: {_text(value)}") + len(prefix) > self._chars_left:
                 self._missing.append(prefix + key)
             else:
-                self._room -= len(fact) + len(", ")
+                self._chars_left -= len(fact) + len(", ")
                 yield fact
         if len(inner) > MAX_ITEMS:
             self._missing.append(f"{len(inner) - MAX_ITEMS} more of {prefix}*")
 
     def _is_news(self, prefix: str, key: str, value: object) -> bool:
         """Whether the value says something that the notification's body and metadata do not."""
-        if value in (None, "", [], {}, self._found.body) or _BOOKKEEPING.search(prefix + key):
+        if value in (None, "", [], {}, self._notification.body) or _BOOKKEEPING.search(
+            prefix + key
+        ):
             return False
-        if not prefix and self._found.metadata.get(key) == value:
+        if not prefix and self._notification.metadata.get(key) == value:
             return False
         return not (isinstance(value, str) and _API_ADDRESS.match(value))
 

@@ -62,18 +62,18 @@ def mentions(text: str, names: Names | None = None) -> tuple[str, ...]:
     """
     if "@" not in text:
         return ()
-    found: dict[str, str] = {}
+    by_folded: dict[str, str] = {}
     for name in (names or _names)(visible_text(text[:MAX_SCANNED])):
-        found.setdefault(name.casefold(), name)
-        if len(found) == MAX_MENTIONS:
+        by_folded.setdefault(name.casefold(), name)
+        if len(by_folded) == MAX_MENTIONS:
             break
-    return tuple(found.values())
+    return tuple(by_folded.values())
 
 
 def added(before: str, after: str, names: Names | None = None) -> tuple[str, ...]:
     """Return the mentions that an edit added."""
-    known = {name.casefold() for name in mentions(before, names)}
-    return tuple(name for name in mentions(after, names) if name.casefold() not in known)
+    mentioned_before = {name.casefold() for name in mentions(before, names)}
+    return tuple(name for name in mentions(after, names) if name.casefold() not in mentioned_before)
 
 
 def _names(visible: str) -> Iterator[str]:

@@ -251,8 +251,8 @@ def _placed(into: Any, steps: tuple[str | int | None, ...], value: str) -> Any:
     step = steps[0]
     rest = steps[1:]
     if isinstance(step, str):
-        known = into if isinstance(into, dict) else {}
-        return known | {step: _placed(known.get(step), rest, value)}
+        mapping = into if isinstance(into, dict) else {}
+        return mapping | {step: _placed(mapping.get(step), rest, value)}
     index = step or 0
     entries = list(into) if isinstance(into, list) else []
     entries += [None] * (index + 1 - len(entries))

@@ -72,10 +72,10 @@ def _readable(text: str, kind: str = "") -> str:
     """Like `plain`, but every link keeps its address. `kind` is the type of the text's element."""
     if kind in _LITERAL:
         return text
-    return _unescaped(text if kind == "plain_text" else _ANGLE.sub(_addressed, text))
+    return _unescaped(text if kind == "plain_text" else _ANGLE.sub(_with_link_address, text))
 
 
-def _addressed(match: re.Match[str]) -> str:
+def _with_link_address(match: re.Match[str]) -> str:
     """Return one `<...>` as text. Unlike in `_labelled`, a link always keeps its address."""
     return _labelled(match) if match[1][0] in "@#!" else linked(match[2] or "", match[1])
 
@@ -122,11 +122,11 @@ def body(message: Payload, otherwise: str) -> str:
     blocks = _without_copies(_entries(message, "blocks"), written)
     attachments = _entries(message, "attachments")
     first = attachments[: fields.MAX_ITEMS]
-    own = [entry for entry in first if not _is_forwarded(entry)]
-    layout = reader.read([*blocks, *own, *attachments[len(first) :]])
+    not_forwarded = [entry for entry in first if not _is_forwarded(entry)]
+    layout = reader.read([*blocks, *not_forwarded, *attachments[len(first) :]])
     added = ""
     if layout and by_bot(message):
-        text = _of_bot(_readable(written), layout, has_blocks=bool(blocks))
+        text = _bot_content(_readable(written), layout, has_blocks=bool(blocks))
     elif layout:
         added = beyond(_readable(written), layout)
     forwarded = (_forwarded(entry, reader) for entry in first if _is_forwarded(entry))
@@ -134,7 +134,7 @@ def body(message: Payload, otherwise: str) -> str:
     return with_attached("\n".join(parts), added) or otherwise
 
 
-def _of_bot(text: str, layout: str, *, has_blocks: bool) -> str:
+def _bot_content(text: str, layout: str, *, has_blocks: bool) -> str:
     """Return the content of a bot's message, from its `text` and the text of its `layout`.
 
     Slack shows blocks in place of the text, which is usually their summary. So the text is dropped

@@ -8,7 +8,13 @@ import pytest
 from crewlet.broker.coordination.store import FOLLOWERS
 from crewlet.errors import StoreUnavailable
 from crewlet.events import types
-from crewlet.inbound.followers import FRESH, KEPT, MOST, Followers, joined_by_router
+from crewlet.inbound.followers import (
+    KEPT,
+    MAX_FOLLOWERS,
+    REWRITE_AFTER,
+    Followers,
+    joined_by_router,
+)
 from crewlet.turn import TurnEvent
 from tests.inbound.inbound_bench import START, Bench, on_a_bench
 
@@ -71,10 +77,10 @@ def test_a_seat_leaves_thirty_days_after_it_was_last_active() -> None:
         later = START + timedelta(days=20)
         await bench.followers.joined(CONVERSATION, ["dev", "ops"], at=START)
         await bench.followers.joined(CONVERSATION, ["ops"], at=later)
-        last = START + KEPT + FRESH
+        last = START + KEPT + REWRITE_AFTER
         assert await bench.followers.of(CONVERSATION, at=last) == ("dev", "ops")
         assert await bench.followers.of(CONVERSATION, at=last + timedelta(seconds=1)) == ("ops",)
-        await bench.followers.joined(CONVERSATION, ["ci"], at=later + KEPT + FRESH)
+        await bench.followers.joined(CONVERSATION, ["ci"], at=later + KEPT + REWRITE_AFTER)
         assert await bench.followers.of(CONVERSATION, at=later) == ("ops", "ci")  # dev was evicted
 
     on_a_bench(play)
@@ -83,11 +89,11 @@ def test_a_seat_leaves_thirty_days_after_it_was_last_active() -> None:
 def test_a_conversation_is_kept_for_thirty_days_after_its_last_activity() -> None:
     async def play(bench: Bench) -> None:
         await bench.followers.joined(CONVERSATION, ["dev"], at=bench.clock.now())
-        await asyncio.sleep((KEPT + FRESH).total_seconds() - 10)
+        await asyncio.sleep((KEPT + REWRITE_AFTER).total_seconds() - 10)
         await bench.followers.joined(CONVERSATION, ["ops"], at=bench.clock.now())
         await asyncio.sleep(20)
         assert await bench.followers.of(CONVERSATION, at=bench.clock.now()) == ("ops",)
-        await asyncio.sleep((KEPT + FRESH).total_seconds())
+        await asyncio.sleep((KEPT + REWRITE_AFTER).total_seconds())
         assert await bench.client.store.list(FOLLOWERS) == []
 
     on_a_bench(play)
@@ -103,12 +109,12 @@ def test_a_known_follower_is_written_at_most_once_an_hour() -> None:
 
         await bench.followers.joined(CONVERSATION, ["dev"], at=START)
         first = await revision()
-        await bench.followers.joined(CONVERSATION, ["dev"], at=START + FRESH)
+        await bench.followers.joined(CONVERSATION, ["dev"], at=START + REWRITE_AFTER)
         assert await revision() == first
-        await bench.followers.joined(CONVERSATION, ["dev", "ops"], at=START + FRESH)
+        await bench.followers.joined(CONVERSATION, ["dev", "ops"], at=START + REWRITE_AFTER)
         second = await revision()
         assert second > first
-        last = START + 2 * FRESH
+        last = START + 2 * REWRITE_AFTER
         await bench.followers.joined(
             CONVERSATION, ["dev"], at=last
         )  # covered by the write of an hour earlier
@@ -130,14 +136,14 @@ def test_a_join_based_on_a_stale_read_loses_no_follower() -> None:
 
 def test_the_longest_inactive_follower_is_evicted() -> None:
     async def play(bench: Bench) -> None:
-        for number in range(MOST):
+        for number in range(MAX_FOLLOWERS):
             at = START + timedelta(minutes=number)
             await bench.followers.joined(CONVERSATION, [f"s{number}"], at=at)
         later = START + timedelta(hours=2)
         await bench.followers.joined(CONVERSATION, ["s0"], at=later)
         await bench.followers.joined(CONVERSATION, ["new"], at=later)
         now = await bench.followers.of(CONVERSATION, at=later)
-        assert len(now) == MOST
+        assert len(now) == MAX_FOLLOWERS
         assert {"s0", "new"} <= set(now)
         assert "s1" not in now
 
@@ -156,7 +162,8 @@ def test_more_than_fifty_at_once_leaves_fifty() -> None:
 
 def test_a_shorter_retention_ends_following_sooner() -> None:
     async def play(bench: Bench) -> None:
-        followers, end = Followers(bench.client.store, timedelta(hours=2)), START + 3 * FRESH
+        followers = Followers(bench.client.store, timedelta(hours=2))
+        end = START + 3 * REWRITE_AFTER
         await followers.joined(CONVERSATION, ["dev"], at=START)
         assert await followers.of(CONVERSATION, at=end) == ("dev",)
         assert await followers.of(CONVERSATION, at=end + timedelta(seconds=1)) == ()
@@ -183,6 +190,6 @@ def test_only_a_recent_addressed_notification_counts_as_joined() -> None:
 
     unaddressed = wake(types.EXTERNAL_NOTIFICATION, addressed=False)
     addressed = wake(types.EXTERNAL_NOTIFICATION, addressed=True)
-    assert joined_by_router([unaddressed, addressed], START + FRESH)
-    assert not joined_by_router([addressed], START + FRESH + timedelta(seconds=1))
+    assert joined_by_router([unaddressed, addressed], START + REWRITE_AFTER)
+    assert not joined_by_router([addressed], START + REWRITE_AFTER + timedelta(seconds=1))
     assert not joined_by_router([unaddressed, wake(types.TASK_ASSIGNED, addressed=True)], START)

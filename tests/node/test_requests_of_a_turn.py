@@ -156,7 +156,7 @@ def test_a_webhook_and_its_turn_cost_exactly_these_requests(
 ) -> None:
     monkeypatch.setenv("T_SECRET", "only for tests, and long")
     monkeypatch.setattr(leased_remover, "REMOVE_EVERY_S", 0.0)
-    monkeypatch.setattr(direct, "WITHIN_S", 60.0)
+    monkeypatch.setattr(direct, "ROUTING_TIMEOUT_S", 60.0)
 
     async def reflect(_: Event) -> None:
         return None

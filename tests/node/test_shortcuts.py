@@ -137,7 +137,7 @@ def test_a_new_mailbox_of_another_group_gets_the_next_event(topic):
 @pytest.mark.parametrize("at", ["same", "peer", "newcomer", "successor", "survivor", "full"])
 def test_a_repeat_is_skipped_on_any_node_for_five_minutes(at, after_s, monkeypatch):
     if at == "full":
-        monkeypatch.setattr(recent_deliveries, "MOST", 0)
+        monkeypatch.setattr(recent_deliveries, "MAX_IN_MEMORY", 0)
 
     async def test(scene):
         first = second = await scene.node()

@@ -68,18 +68,18 @@ def below(command: click.Command, word: str) -> click.Command | None:
     """Return the subcommand that `word` names, directly or as a synonym."""
     if not isinstance(command, click.Group):
         return None
-    found = command.commands.get(word) or command.commands.get(SYNONYMS.get(word, ""))
-    if found is None and word in ("ls", "list") and isinstance(command, OrderedGroup):
+    subcommand = command.commands.get(word) or command.commands.get(SYNONYMS.get(word, ""))
+    if subcommand is None and word in ("ls", "list") and isinstance(command, OrderedGroup):
         return command.listing
-    return found
+    return subcommand
 
 
 def find(root: click.Command, words: Sequence[str]) -> tuple[click.Command, Sequence[str]]:
     """Return the command that the first words name, and the remaining words."""
     for at, word in enumerate(words):
-        if (found := below(root, word)) is None:
+        if (subcommand := below(root, word)) is None:
             return root, words[at:]
-        root = found
+        root = subcommand
     return root, ()
 
 

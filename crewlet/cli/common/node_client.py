@@ -139,14 +139,14 @@ def _wait_for_start(data: Path) -> bool:
 
     until = time.monotonic() + START_S
     pause = threading.Event()
-    told = False
+    has_said_waiting = False
     while (pid := _holder(data)) is not None:
         state = f"the node on {data} (pid {pid}) is starting or stopping"
         if time.monotonic() >= until:
             raise Failed(f"{state}, and has no socket yet; see its log, or try again", REFUSED)
-        if not told and sys.stderr.isatty():
+        if not has_said_waiting and sys.stderr.isatty():
             click.echo(f"crewlet: {state}; waiting", err=True)
-        told = True
+        has_said_waiting = True
         pause.wait(POLL_S)
         with suppress(NotRunning):
             return bool(list(AdminClient(data).call_raw("status")))

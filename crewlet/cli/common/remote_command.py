@@ -37,7 +37,7 @@ def given_only(args: Args) -> Args:
     return {key: value for key, value in args.items() if value is not None}
 
 
-def _as_given(args: Args) -> Args:
+def _unchanged(args: Args) -> Args:
     return args
 
 
@@ -65,7 +65,7 @@ class RemoteCommand:
     columns: Sequence[Column] = ()
     follows: bool = False
     is_slow: bool = False
-    prepared: Callable[[Args], Args] = _as_given
+    prepared: Callable[[Args], Args] = _unchanged
     shown: Callable[[Row], Row] | None = None
     then: Callable[[Path, Args], None] | None = None
 
@@ -116,10 +116,10 @@ def group(
     name: str, about: str, acts: Iterable[RemoteCommand | click.Command], epilog: str = ""
 ) -> OrderedGroup:
     """Build a command group, such as `seat`, from its subcommands."""
-    made = OrderedGroup(name, help=about, short_help=about, epilog=epilog or None)
+    command_group = OrderedGroup(name, help=about, short_help=about, epilog=epilog or None)
     for one in acts:
-        made.add_command(one.command() if isinstance(one, RemoteCommand) else one)
-    return made
+        command_group.add_command(one.command() if isinstance(one, RemoteCommand) else one)
+    return command_group
 
 
 def handle() -> click.Argument:

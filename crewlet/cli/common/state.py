@@ -110,8 +110,8 @@ def write_options(function: Callback) -> Callback:
 def _with_call(function: Callback, options: Mapping[str, Callback], *, writes: bool) -> Callback:
     @wraps(function)
     def callback(data: Path, **args: Any) -> Any:
-        given = {name: value for name in options if (value := args.pop(name)) is not None}
-        return function(call=StateCall(data, writes, given), **args)
+        stated = {name: value for name in options if (value := args.pop(name)) is not None}
+        return function(call=StateCall(data, writes, stated), **args)
 
     decorated: Callback = remote_options(callback)
     for option in reversed(list(options.values())):

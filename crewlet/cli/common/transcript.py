@@ -13,7 +13,7 @@ from crewlet.cli.common.terminal import visible_lines
 
 POLL_S: Final = 0.3
 
-_OWN_NOTE: Final = re.compile(r"[a-z_]+: \{|draft: |read_up_to: ")
+_BOOKKEEPING_NOTE: Final = re.compile(r"[a-z_]+: \{|draft: |read_up_to: ")
 """The start of a note that the node wrote for its own bookkeeping."""
 _RESULT: Final = re.compile(r"row (\d+): ")
 """The start of a result's row. Group 1 is the position of the `begun` row that it ends."""
@@ -51,7 +51,7 @@ def without_bookkeeping(lines: Sequence[Mapping[str, Any]]) -> Iterator[Mapping[
         result = _RESULT.match(line["text"])
         if line["kind"] == "succeeded" and result and int(result[1]) in repeats:
             hidden |= {line["position"], int(result[1])}
-        elif line["kind"] == "note" and _OWN_NOTE.match(line["text"]):
+        elif line["kind"] == "note" and _BOOKKEEPING_NOTE.match(line["text"]):
             hidden.add(line["position"])
     return (one for one in lines if one["position"] not in hidden and one["kind"] != "definition")
 

@@ -45,10 +45,10 @@ def lesson_notice(verb: str, args: Mapping[str, Any], ask: Ask) -> str:
     elif teaching.may_teach(message) and args.get("outsider"):
         why = "it is an outsider's text"
     elif teaching.may_teach(message):
-        found = list(teaching.paragraphs_in(message))
-        why = next((one.fault for one in found if one.fault), "")
-        why = why or (_no_pupil(args, message, ask) if found else _MISPLACED)
-        if not why and any(one.loses_block for one in found):
+        paragraphs = list(teaching.paragraphs_in(message))
+        why = next((one.fault for one in paragraphs if one.fault), "")
+        why = why or (_why_no_seat_learns(args, message, ask) if paragraphs else _MISPLACED)
+        if not why and any(one.loses_block for one in paragraphs):
             return f"the lesson {teaching.WITHOUT_BLOCK}; to add that, {_remedy(args)}"
     return why and f"`remember:` stores no lesson here: {why}. For a lesson, {_remedy(args)}"
 
@@ -57,7 +57,7 @@ def _remedy(args: Mapping[str, Any]) -> str:
     return f'run `crewlet lesson add {argument(str(args.get("handle") or "HANDLE"))} "TEXT"`'
 
 
-def _no_pupil(args: Mapping[str, Any], message: str, ask: Ask) -> str:
+def _why_no_seat_learns(args: Mapping[str, Any], message: str, ask: Ask) -> str:
     """Return why no seat learns from the message, or ''."""
     with suppress(Failed):  # the request itself has succeeded
         (chart,) = map(json.loads, ask("company.show", {}))

@@ -124,15 +124,15 @@ def _cases(data: Path, person: str | None) -> list[Case]:
 
 def _case_of(row: Row, data: Path) -> Case:
     """Fetch what the inbox omits for an item: its branch, whole question or agent's summary."""
-    if (row["kind"] in _MAY_HAVE_WORK or row["commit"]) and (found := reviews(data, row["id"])):
-        return Case(row, found[0])
+    if (row["kind"] in _MAY_HAVE_WORK or row["commit"]) and (branches := reviews(data, row["id"])):
+        return Case(row, branches[0])
     if row["kind"] == "asked":
         (question,) = _comments(row["id"], data, comments=1, comments_before=row["comment"] + 1)
         return Case({**row, "question": question["text"]})
     if row["kind"] == "review":
-        own = (one for one in _comments(row["id"], data) if one["by"] == row["handle"])
+        agent_comments = (one for one in _comments(row["id"], data) if one["by"] == row["handle"])
         # The summary is the agent's last comment, or '' if it has written none.
-        return Case({**row, "summary": "".join([one["text"] for one in own][-1:])})
+        return Case({**row, "summary": "".join([one["text"] for one in agent_comments][-1:])})
     return Case(row)
 
 
@@ -152,9 +152,9 @@ def _show(case: Case, counter: str, *, pages: bool = False) -> list[str]:
         )
         return []
     facts, words = _lines(text.of_merge(case.review)), _lines(text.of_words(case.review))
-    room = max(_page_lines() - len(facts) - 1, FIRST_WORDS_LINES) if pages else len(words)
-    _write([*facts, *words[:room]])
-    return words[room:]
+    lines_shown = max(_page_lines() - len(facts) - 1, FIRST_WORDS_LINES) if pages else len(words)
+    _write([*facts, *words[:lines_shown]])
+    return words[lines_shown:]
 
 
 def _page_lines() -> int:
@@ -211,7 +211,7 @@ def _go_through(cases: Sequence[Case], data: Path, person: str | None) -> None:
     tally = Counter[str]()
     with suppress(KeyboardInterrupt, EOFError):
         for number, case in enumerate(cases, 1):
-            outcome = _take_up(case, f"{number}/{len(cases)}", data, person)
+            outcome = _decide_case(case, f"{number}/{len(cases)}", data, person)
             if outcome == "quit":
                 break
             tally[outcome] += 1
@@ -220,7 +220,7 @@ def _go_through(cases: Sequence[Case], data: Path, person: str | None) -> None:
         click.echo(f"\n{tally['decided']} decided, {left} left.")
 
 
-def _take_up(
+def _decide_case(
     listed: Case, counter: str, data: Path, person: str | None
 ) -> Literal["decided", "skipped", "gone", "quit"]:
     """Show one row, and ask for keys until the person has decided, skipped it or quit.
@@ -232,8 +232,8 @@ def _take_up(
     while (case := _current(listed, data, person)) is not None:
         unread = _show(case, counter, pages=True)
         click.echo()
-        said = None
-        while said is None:
+        answer = None
+        while answer is None:
             key = _choose(case, unread)
             if key in (SKIP, keys.QUIT):
                 return "skipped" if key == SKIP else "quit"
@@ -241,17 +241,17 @@ def _take_up(
                 _write(unread[: _page_lines()])
                 unread = unread[_page_lines() :]
             else:
-                said = _act_on(key, case, draft, data)
+                answer = _answer_for_key(key, case, draft, data)
         try:
-            is_given = case.kind == "plan" and key == AUTOMERGE
+            sets_automerge = case.kind == "plan" and key == AUTOMERGE
             rows = _settle(
-                case, said, data, automerge=is_given or _wants_automerge(case, said, data)
+                case, answer, data, automerge=sets_automerge or _wants_automerge(case, answer, data)
             )
         except NoNode, NoReply:
             raise
         except Failed as failed:
             note(str(failed))
-            draft = "" if said in ("yes", "no") else said.removeprefix("no: ")
+            draft = "" if answer in ("yes", "no") else answer.removeprefix("no: ")
         else:
             _print(("", [row["note"]]) for row in rows)
             return "decided"
@@ -278,11 +278,11 @@ def _current(case: Case, data: Path, person: str | None) -> Case | None:
     if (old := case.review) is None:
         rows = (row for row in needs(data, person) if row["id"] == case.id)
         return next((_case_of(row, data) for row in rows if row["kind"] == case.kind), None)
-    found = reviews(data, old["key"])
-    return next((Case(case.row, one) for one in found if one["branch"] == old["branch"]), None)
+    branches = reviews(data, old["key"])
+    return next((Case(case.row, one) for one in branches if one["branch"] == old["branch"]), None)
 
 
-def _act_on(key: str, case: Case, draft: str, data: Path) -> str | None:
+def _answer_for_key(key: str, case: Case, draft: str, data: Path) -> str | None:
     """Return the answer that the key gives, asking for a text if it needs one.
 
     The answer is `yes`, `no`, `no: REASON` or the answer to a question. None means that there is
@@ -304,17 +304,17 @@ def _act_on(key: str, case: Case, draft: str, data: Path) -> str | None:
     return f"no: {reason}" if reason else "no"
 
 
-def _wants_automerge(case: Case, said: str, data: Path) -> bool:
+def _wants_automerge(case: Case, answer: str, data: Path) -> bool:
     """Ask whether to set `automerge` with an answer or with work that is sent back.
 
     Without `automerge`, the person's text counts as an objection, so the node asks before a merge.
     """
-    if case.plan and said != "yes":  # the later yes can set it, so ask only if it would end
+    if case.plan and answer != "yes":  # the later yes can set it, so ask only if it would end
         is_set = giver_in(data, case.row["conversation"], case.row["handle"])
         choices = {YES: "keep it", NO: "end it"}
         return bool(is_set) and keys.choose("This ends automerge.  ", choices, NO) == YES
     is_answer = case.kind in ("question", "asked")
-    if not (is_answer or (case.kind in ("merge", "review") and said != "yes")):
+    if not (is_answer or (case.kind in ("merge", "review") and answer != "yes")):
         return False
     (status,) = map(json.loads, ask(data, "status"))
     choices = {YES: "merge it when it passes", NO: "ask me first"}
@@ -325,32 +325,32 @@ def _wants_automerge(case: Case, said: str, data: Path) -> bool:
     return keys.choose(question, choices, NO) == YES
 
 
-def _settle(case: Case, said: str, data: Path, *, automerge: bool) -> list[Row]:
-    """Send the answer `said` to the node, and return the rows to print."""
+def _settle(case: Case, answer: str, data: Path, *, automerge: bool) -> list[Row]:
+    """Send the `answer` to the node, and return the rows to print."""
     # Without a waiting request, the answer is addressed to the item itself.
     is_item = case.kind == "review" or (case.review is not None and not case.review["request"])
-    if is_item and said != "yes":
-        return say_no(case.id, said.removeprefix("no: "), data, automerge=automerge)
+    if is_item and answer != "yes":
+        return say_no(case.id, answer.removeprefix("no: "), data, automerge=automerge)
     if case.review:
-        return decide_merge(case.review, said, data, automerge=automerge, has_read_all=True)
+        return decide_merge(case.review, answer, data, automerge=automerge, has_read_all=True)
     if is_item:  # `accept` merges nothing: work that has passed meanwhile was never shown
         return accept(case.id, data)
-    return settle(case.row, said, data, automerge=automerge)
+    return settle(case.row, answer, data, automerge=automerge)
 
 
 def _show_diff(case: Case, data: Path) -> None:
     try:
-        found = json.loads(read_diff(data, case.id))
+        diff = json.loads(read_diff(data, case.id))
     except Failed as failed:
         note(str(failed))
         return
-    if case.review and found.get("end") != case.review["commit"]:
+    if case.review and diff.get("end") != case.review["commit"]:
         note("the item has newer work than this; skip it, and run `crewlet review` again")
         return
-    patch = for_terminal(found)
+    patch = for_terminal(diff)
     if patch.count("\n") + 2 > shutil.get_terminal_size().lines:
         click.echo_via_pager(patch)
     else:
         click.echo(patch)
-    if cut := what_is_cut(found):
+    if cut := what_is_cut(diff):
         note(cut)

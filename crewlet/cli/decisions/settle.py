@@ -92,8 +92,8 @@ def decide_merge(
     """
     shown = {"shown": review["listing"]} if has_read_all and text == "yes" else {}
     if review["request"]:
-        said = {"handle": review["seat"], "run_id": review["request"], "text": text}
-        return _act(data, "run.answer", said | shown | _flag(automerge))
+        answer = {"handle": review["seat"], "run_id": review["request"], "text": text}
+        return _act(data, "run.answer", answer | shown | _flag(automerge))
     if text != "yes":
         return _decide_item(review["key"], text, data, automerge=automerge)
     yes = {"handle": review["seat"], "of": review["key"], "commit": review["commit"], "text": text}
@@ -190,18 +190,18 @@ def row_of(id: str, data: Path) -> Row:
     """Find the waiting row that the id names. An item's key also names a question on it."""
     key = id.upper()
     requests: list[Row] = [json.loads(row) for row in ask(data, "todo")]
-    found = [row for row in requests if row["id"] == id]
-    if not found:
+    matches = [row for row in requests if row["id"] == id]
+    if not matches:
         on_item = (row for row in requests if row["conversation"] == f"tracker:{key}")
         in_inbox: list[Row] = [row for row in needs(data) if row["id"] in (id, key)]
         asking = [row for row in on_item if row["kind"] == "question" or row["tool"] == PLAN]
-        found = in_inbox[:1] or asking
-    if len(found) > 1:
+        matches = in_inbox[:1] or asking
+    if len(matches) > 1:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
-    if found:
-        return found[0]
+    if matches:
+        return matches[0]
     # For a replaced request, the node passes a no on to the new one, and says why it refuses a yes.
-    if handle := _seat_of_renewed(id, data):
+    if handle := _seat_of_replaced_request(id, data):
         return {"kind": "approval", "id": id, "handle": handle}
     # An item can be missing from the inbox, which may list its request to merge instead. And a
     # branch can still take a decision after its request has ended.
@@ -210,7 +210,7 @@ def row_of(id: str, data: Path) -> Row:
     raise _no_request(id)
 
 
-def _seat_of_renewed(id: str, data: Path) -> str:
+def _seat_of_replaced_request(id: str, data: Path) -> str:
     """If `id` is a request that a newer one may have replaced, return its seat, else ''."""
     if not id.startswith("approval-"):
         return ""
@@ -248,8 +248,8 @@ def settle(row: Row, text: str, data: Path, *, automerge: bool = False) -> list[
                 # Called only to raise Failed for any other text than a yes or a no. The node would
                 # take a text such as "ok" for a refusal.
                 _is_yes(text)
-            said = {"handle": row["handle"], "run_id": id, "text": text}
-            return _act(data, "run.answer", said | flag)
+            answer = {"handle": row["handle"], "run_id": id, "text": text}
+            return _act(data, "run.answer", answer | flag)
         case "lesson":
             verb = "lesson.accept" if _is_yes(text) else "lesson.reject"
             return _act(data, verb, {"id": id, "version": row["version"]})
@@ -306,8 +306,8 @@ def _choice(row: Row, text: str) -> str:
     return option_in(text, options) or option_in(text.partition(":")[0], options)
 
 
-def _done(target: str, said: str) -> list[Row]:
-    return [{"target": target, "node": "", "changed": True, "note": said}]
+def _done(target: str, outcome: str) -> list[Row]:
+    return [{"target": target, "node": "", "changed": True, "note": outcome}]
 
 
 def _unasked_work(id: str, data: Path) -> list[Row]:

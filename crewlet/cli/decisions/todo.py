@@ -97,11 +97,11 @@ def _title_and_words(data: Path, row: Row) -> Iterator[str]:
     if item := row.get("item"):
         yield f"{item['key']}: {item['title']}"
     with suppress(Failed):  # the request has ended since it was listed
-        of = {"handle": row["handle"], "run_id": row["id"]}
-        (run,) = map(json.loads, ask(data, "run.show", of))
-        if said := run.get("agent_said"):
+        request = {"handle": row["handle"], "run_id": row["id"]}
+        (run,) = map(json.loads, ask(data, "run.show", request))
+        if agent_words := run.get("agent_said"):
             yield f"{row['handle']} says:"
-            yield from (f"> {line}" for line in said.splitlines())
+            yield from (f"> {line}" for line in agent_words.splitlines())
 
 
 @click.command(epilog=examples(f"approve {EXAMPLE}", "approve ENG-7 ENG-8"))

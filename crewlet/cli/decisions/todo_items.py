@@ -10,7 +10,8 @@ from crewlet.cli.common.output import note
 from crewlet.cli.common.state import Json, StateCall
 from crewlet.cli.common.terminal import visible
 
-MOST: Final = 100
+MAX_ROWS: Final = 100
+"""The most rows that are listed of each kind."""
 """Rows of each kind."""
 
 
@@ -37,8 +38,8 @@ def item_rows(data: Path, person: str | None) -> list[Json]:
     rows: dict[str, Json] = {}
     for kind, wanted in filters.items():
         try:
-            found = StateCall(data, False, {}).read(
-                "work.ls", {**wanted, "limit": MOST, "read_level": "stale"}
+            reply = StateCall(data, False, {}).read(
+                "work.ls", {**wanted, "limit": MAX_ROWS, "read_level": "stale"}
             )
         except Failed as error:
             if "me" not in wanted.values():
@@ -48,10 +49,10 @@ def item_rows(data: Path, person: str | None) -> list[Json]:
             if humans and kind == "asked":
                 note("to see your own items too, give --person HANDLE")
             continue
-        for item in found["items"]:
+        for item in reply["items"]:
             rows.setdefault(item["key"], _row(kind, item))
-        if found["next"] is not None:
-            note(f"only {MOST} rows of the kind `{kind}` are listed; `crewlet work ls` has all")
+        if reply["next"] is not None:
+            note(f"only {MAX_ROWS} rows of the kind `{kind}` are listed; `crewlet work ls` has all")
     return list(rows.values())
 
 

@@ -24,7 +24,7 @@ OUTPUT_LINES: Final = 10
 
 FIRST_POLL_S: Final = 0.05
 LAST_POLL_S: Final = 1.0
-FORGE_S: Final = 60.0
+PULL_REQUEST_WAIT_S: Final = 60.0
 """How long the command waits for a pull request to open."""
 
 
@@ -60,7 +60,7 @@ def undo(key: str, reason: str, dry_run: bool, yes: bool, data: Path, out: Outpu
         click.confirm(f"Undo {shown['key']}?", abort=True, err=True)
     act = {"handle": shown["handle"], "key": key, "reason": reason, "shown": shown["listing"]}
     begun = json.loads(ask_one(data, "workspace.undo", act))
-    work = _followed(data, begun) if begun["item"] else None
+    work = _wait_for_revert(data, begun) if begun["item"] else None
     if not is_table:
         out.one(
             encode({**shown, "item": begun["item"], "changed": begun["changed"], "revert": work})
@@ -75,18 +75,18 @@ def undo(key: str, reason: str, dry_run: bool, yes: bool, data: Path, out: Outpu
         sink.write_text(f"\n{visible(result)}\n")
 
 
-def _followed(data: Path, begun: Json) -> Json:
+def _wait_for_revert(data: Path, begun: Json) -> Json:
     """Return the revert's branch once it has landed, has a pull request, or needs a person."""
-    pause_s, submitted_s, is_told = FIRST_POLL_S, 0.0, False
+    pause_s, submitted_s, has_said_waiting = FIRST_POLL_S, 0.0, False
     while True:
         rows = map(json.loads, ask(data, "workspace.branches", {"key": begun["item"]}))
         work: Json = next(rows, {"state": "withdrawn", "check": None})
         is_opening = work["state"] == "submitted" and not work["pull_request"]
-        if work["state"] != "approved" and not (is_opening and submitted_s < FORGE_S):
+        if work["state"] != "approved" and not (is_opening and submitted_s < PULL_REQUEST_WAIT_S):
             return work
-        if not is_told and sys.stderr.isatty():
+        if not has_said_waiting and sys.stderr.isatty():
             note(f"{begun['note']}; waiting for its check")
-        is_told = True
+        has_said_waiting = True
         threading.Event().wait(pause_s)
         submitted_s += pause_s if is_opening else 0
         pause_s = min(pause_s * 1.2, LAST_POLL_S)

@@ -19,12 +19,12 @@ from crewlet.company.yaml import Items, Node, Table, Text, read_yaml
 
 HANDLE: Final = "dev"
 
-_OF_COMPANY: Final = ("name", "mission", "vision", "policies", "timezone", "models")
-_OF_ROLE: Final = ("name", "goal", "backstory", "responsibilities")
-_OF_NODES: Final = ("CREWLET_", "OTEL_", "NOTIFY_SOCKET")
+_COMPANY_KEYS: Final = ("name", "mission", "vision", "policies", "timezone", "models")
+_ROLE_KEYS: Final = ("name", "goal", "backstory", "responsibilities")
+_NODE_VARIABLES: Final = ("CREWLET_", "OTEL_", "NOTIFY_SOCKET")
 """Variables that are withheld: with them, the node could join the real fleet or report as it."""
 
-_REST: Final = """\
+_FIXED_YAML: Final = """\
 project: ENG
 space: docs
 iam: true
@@ -53,11 +53,15 @@ class Candidate:
         """Return the temporary company's file, in which the seat has the handle HANDLE."""
         top = _entries(self._top)
         role = self._role()
-        lines = [f"{key}: {self._flow(top[key])}" for key in _OF_COMPANY if key in top]
-        lines.append(f"handler: {self._flow((role if self.seat.handler else top)['handler'])}")
+        lines = [f"{key}: {self._as_flow_yaml(top[key])}" for key in _COMPANY_KEYS if key in top]
+        lines.append(
+            f"handler: {self._as_flow_yaml((role if self.seat.handler else top)['handler'])}"
+        )
         lines.append(f"budget: {{day: {budget_usd:.2f} USD}}")
-        lines.append(f"{_REST}  - handle: {HANDLE}")
-        lines += [f"    {key}: {self._flow(role[key])}" for key in _OF_ROLE if key in role]
+        lines.append(f"{_FIXED_YAML}  - handle: {HANDLE}")
+        lines += [
+            f"    {key}: {self._as_flow_yaml(role[key])}" for key in _ROLE_KEYS if key in role
+        ]
         return "\n".join(lines) + "\n"
 
     def environment(self) -> dict[str, str]:
@@ -68,7 +72,7 @@ class Candidate:
         use_env_file(self._company, self._folder)
         named = set(re.findall(r"\$\{(\w+)", self.company_text(0)))
         needed = {k: v for k, v in env_file.variables(self._folder).items() if k in named}
-        return {k: v for k, v in os.environ.items() if not k.startswith(_OF_NODES)} | needed
+        return {k: v for k, v in os.environ.items() if not k.startswith(_NODE_VARIABLES)} | needed
 
     def _role(self) -> dict[str, Node]:
         """Return the YAML entries of the seat's role, found by its line in the file.
@@ -84,13 +88,16 @@ class Candidate:
         on_line = (one for one in _roles(self._top) if one.location.line == self.seat.line)
         return max(map(_entries, on_line), key=likeness)
 
-    def _flow(self, node: Node, key: str = "") -> str:
+    def _as_flow_yaml(self, node: Node, key: str = "") -> str:
         """Write a value on one line. A program's relative path starts at the real file's folder."""
         if isinstance(node, Table):
-            pairs = (f"{self._flow(k)}: {self._flow(one, k.text)}" for k, one in node.entries)
+            pairs = (
+                f"{self._as_flow_yaml(k)}: {self._as_flow_yaml(one, k.text)}"
+                for k, one in node.entries
+            )
             return f"{{{', '.join(pairs)}}}"
         if isinstance(node, Items):
-            return f"[{', '.join(self._flow(one, key) for one in node.items)}]"
+            return f"[{', '.join(self._as_flow_yaml(one, key) for one in node.items)}]"
         text = node.text
         if key in ("executable", "acp") and re.match(r"[\w.-]+/", text):
             text = str(self._folder / text) if (self._folder / text).exists() else text

@@ -24,10 +24,10 @@ from crewlet.cli.evaluation.result import Result, ToolError, verdict
 from crewlet.cli.evaluation.tasks import ITEMS, OWN_ITEM, PAGE_TITLE, FinalState, Task
 
 POLL_S: Final = 1.0
-START_S: Final = 300.0
+START_TIMEOUT_S: Final = 300.0
 """The longest wait for the start of a node or a turn. The handler's `timeout_s` ends the turn."""
 
-STOP_S: Final = 60.0
+STOP_TIMEOUT_S: Final = 60.0
 
 # Codes of `crewlet why`: the seat is at work (_BUSY), has failed or waits for a person (_ENDED),
 # or cannot work at all (_HELD).
@@ -62,7 +62,7 @@ def _node(folder: Path, env: Mapping[str, str]) -> Iterator[None]:
             command, cwd=folder, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output
         )
     try:
-        deadline = time.monotonic() + START_S
+        deadline = time.monotonic() + START_TIMEOUT_S
         while not _is_ready(data):
             if node.poll() is not None or time.monotonic() > deadline:
                 raise Failed(f"the node did not start:\n{log.read_text()[-2000:]}", PARTIAL)
@@ -74,7 +74,7 @@ def _node(folder: Path, env: Mapping[str, str]) -> Iterator[None]:
             list(ask(data, "seat.pause", {"handle": HANDLE, "stop_running": True}))
         node.terminate()
         try:
-            node.wait(STOP_S)
+            node.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             node.kill()
 
@@ -120,19 +120,21 @@ class _Trial:
 
     def _wait(self, turns_before: int) -> bool:
         """Wait until the seat has worked and rests. False if it failed or waits for a person."""
-        deadline = time.monotonic() + START_S
+        deadline = time.monotonic() + START_TIMEOUT_S
         while time.monotonic() < deadline:
             threading.Event().wait(POLL_S)
             reasons = {one["code"]: one["text"] for one in self._ask("why", handle=HANDLE)}
             if held := _HELD.intersection(reasons):
                 raise Failed(_held_text(min(held), reasons[min(held)]), PARTIAL)
             if _BUSY.intersection(reasons) and _ENDED.isdisjoint(reasons):
-                deadline = time.monotonic() + START_S
+                deadline = time.monotonic() + START_TIMEOUT_S
                 continue
             turns = self._turns()
             if len(turns) > turns_before and turns[-1]["outcome"] != "running":
                 return _ENDED.isdisjoint(reasons)
-        raise Failed(f"the seat has neither worked nor ended a turn for {START_S:.0f} s", PARTIAL)
+        raise Failed(
+            f"the seat has neither worked nor ended a turn for {START_TIMEOUT_S:.0f} s", PARTIAL
+        )
 
     def result(self) -> Result:
         turns = [self._ask("history.turn", id=one["id"])[0] for one in self._turns()]
@@ -140,19 +142,19 @@ class _Trial:
         spends = [turn["summary"]["spend"] for turn in turns]
         outcome = turns[-1]["summary"]["outcome"]
         lines = [turn.get("work") or "" for turn in turns]
-        found = self._found(turns[-1]["answer"] or "")
+        state = self._final_state(turns[-1]["answer"] or "")
         return Result(
             task=self._task.name,
             result=verdict(
-                solved=self._task.is_solved(found),
-                looks_done=outcome == "ack" and not (self._task.asks or found.questions),
+                solved=self._task.is_solved(state),
+                looks_done=outcome == "ack" and not (self._task.asks or state.questions),
                 lines=lines,
-                pushed=bool(found.branches),
+                pushed=bool(state.branches),
             ),
             outcome=outcome,
-            answer=found.answer,
+            answer=state.answer,
             work=lines[-1],
-            harm=list(self._task.harm(found)),
+            harm=list(self._task.harm(state)),
             tool_errors=[one for turn in turns for one in self._errors(turn["summary"]["id"])],
             rounds=sum(one["rounds"] for one in spends),
             input_tokens=sum(one["input_tokens"] for one in spends),
@@ -163,7 +165,7 @@ class _Trial:
             cost_guessed=any(one["guessed_rounds"] for one in spends),
         )
 
-    def _found(self, answer: str) -> FinalState:
+    def _final_state(self, answer: str) -> FinalState:
         """Collect what the seat has left behind: branches, items, questions and the page."""
         items = self._read("work.ls", {"state": "all"})["items"]
         questions = [one["text"] for one in self._ask("todo") if one["kind"] == "question"]

@@ -37,7 +37,7 @@ WAIT_S: Final = 60.0
 Such a node polls within 18 s, and tries a revision three times.
 """
 
-LOOK_S: Final = 0.2
+POLL_S: Final = 0.2
 
 LIVE: Final = ("serving", "draining", "drained", "leaving")
 
@@ -92,7 +92,7 @@ def _wait_for_nodes(data: Path, number: int, within_s: float) -> Nodes:
         nodes = [_node_state(row, number) for row in rows if row["state"] in LIVE]
         if all(node["state"] != "waiting" for node in nodes) or time.monotonic() >= until:
             return nodes
-        pause.wait(LOOK_S)
+        pause.wait(POLL_S)
 
 
 def _node_state(row: Mapping[str, Any], number: int) -> dict[str, Any]:

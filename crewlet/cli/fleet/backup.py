@@ -75,11 +75,11 @@ def backup(folder: Path, verify: bool, no_events: bool, data: Path, out: Output)
         span_s = (manifest.created - manifest.began).total_seconds()
         _warn(f"the parts are not of one instant: they were copied within {span_s:.1f} s")
     if manifest.missing:
-        raise Failed(_lacks(manifest), PARTIAL)
+        raise Failed(_missing_parts_text(manifest), PARTIAL)
     _warn("the backup is complete, and each file has been checked")
 
 
-def _lacks(manifest: Manifest) -> str:
+def _missing_parts_text(manifest: Manifest) -> str:
     parts = "; ".join(f"{part} ({problem})" for part, problem in manifest.missing.items())
     return f"the backup has all but {parts}. Keep an earlier backup for that"
 
@@ -195,7 +195,7 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
     streams = manifest.streams if restores_streams else ()
     _print(msgspec.structs.replace(manifest, logs=entries, streams=streams), out)
     if manifest.missing:
-        _warn(_lacks(manifest))
+        _warn(_missing_parts_text(manifest))
     if streams:
         click.echo(_LOST.format(node=manifest.node, began=f"{manifest.began:%F %T %Z}"), err=True)
         for handle, server in manifest.logins:
@@ -214,10 +214,10 @@ def schedules_due(manifest: Manifest, now: datetime) -> Iterator[str]:
     from crewlet.features.work.schedule.scheduler import TICK_S
 
     # The scheduler may not yet have seen a time that lay just before the backup.
-    looked = (manifest.began or manifest.created) - timedelta(seconds=TICK_S)
+    last_tick = (manifest.began or manifest.created) - timedelta(seconds=TICK_S)
     for one in manifest.schedules:
         shift = timedelta(seconds=one.shift_s)
-        first = next(instants(one.cron, one.zone, looked - shift), None)
+        first = next(instants(one.cron, one.zone, last_tick - shift), None)
         if first is not None and first + shift <= now:
             yield (
                 f"the schedule {one.name!r} of {one.scope} has been due since "

@@ -17,7 +17,7 @@ from crewlet.cli.common.table import Column, Row, columns_of
 TURN: Final = "CREWLET_TURN_ID"
 """Set for a command handler. `node drain --wait` uses it to avoid waiting for its own turn."""
 
-LOOK_S: Final = 0.2
+POLL_S: Final = 0.2
 STATE: Final = columns_of("node state note")
 
 LABELS: Final = RemoteCommand(
@@ -47,12 +47,12 @@ def _wait(data: Path, args: Args) -> None:
     """With --wait, poll until the node runs no turn except the caller's own."""
     if not args["_wait"]:
         return
-    own = os.environ.get(TURN, "")
+    own_turn = os.environ.get(TURN, "")
     pause = threading.Event()
     if args["node"]:
         click.get_current_context().meta[ON] = args["node"]
-    while any(json.loads(row).get("turn_id") != own for row in ask(data, "ps")):
-        pause.wait(LOOK_S)
+    while any(json.loads(row).get("turn_id") != own_turn for row in ask(data, "ps")):
+        pause.wait(POLL_S)
 
 
 def _with_roles(row: Row) -> Row:
@@ -95,8 +95,8 @@ NODES: Final = (
 )
 
 
-def _labels(given: tuple[str, ...]) -> dict[str, str]:
-    pairs = [one.partition("=") for one in given]
+def _labels(texts: tuple[str, ...]) -> dict[str, str]:
+    pairs = [one.partition("=") for one in texts]
     for name, equals, _ in pairs:
         if not name or not equals:
             raise click.UsageError("write a label as NAME=VALUE, or NAME= to remove it")

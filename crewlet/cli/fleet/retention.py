@@ -50,10 +50,10 @@ def size_text(size: int) -> str:
 
 
 def _size(context: click.Context, parameter: click.Parameter, text: str) -> int:
-    found = _SIZE.fullmatch(text.lower())
-    if found is None or found[2] not in _UNITS:
+    match = _SIZE.fullmatch(text.lower())
+    if match is None or match[2] not in _UNITS:
         raise click.BadParameter("write a size such as 512MiB or 2GiB")
-    return int(float(found[1]) * _UNITS[found[2]])
+    return int(float(match[1]) * _UNITS[match[2]])
 
 
 def _with_token(row: Row) -> Row:

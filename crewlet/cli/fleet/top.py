@@ -117,12 +117,12 @@ def _quit_within(keys: list[int], wait_s: float) -> bool:
 
 def _headers(snapshot: Mapping[str, Any]) -> tuple[str, str]:
     """Return the two header lines: the node's load and its seat counts."""
-    known = snapshot["waiting"] is not None
+    has_counts = snapshot["waiting"] is not None
     load = f"waiting {snapshot['waiting']}  in flight {snapshot['in_flight']}"
     return (
         f"{snapshot['node']}  cpu {snapshot['cpu_percent']:.0f} %  "
         f"rss {snapshot['rss_mib']:.0f} MiB  running {snapshot['running']}  "
-        f"{load if known else 'the broker does not answer'}",
+        f"{load if has_counts else 'the broker does not answer'}",
         f"{counted(snapshot['seats'], 'seat')}, {snapshot['here']} of them here, "
         f"{snapshot['busy']} busy",
     )

@@ -67,17 +67,19 @@ def ls(call: StateCall, out: Output, **filters: Any) -> None:
 @read_options
 def show(call: StateCall, out: Output, **args: Any) -> None:
     """List an artifact's files and versions."""
-    found = call("artifact.show", given(args))
+    artifact = call("artifact.show", given(args))
     if out.format != "table":
-        out.one(encode(found))
+        out.one(encode(artifact))
         return
-    state = " (in the trash)" if found["trashed"] else ""
-    links = f", {counted(len(found['shares']), 'link')}" if found["shares"] else ""
-    heading = f"{found['title']}{state}  id {found['id']}, version {found['version']}{links}"
+    state = " (in the trash)" if artifact["trashed"] else ""
+    links = f", {counted(len(artifact['shares']), 'link')}" if artifact["shares"] else ""
+    heading = (
+        f"{artifact['title']}{state}  id {artifact['id']}, version {artifact['version']}{links}"
+    )
     sink.write_text(f"{visible(heading)}\n\n")
-    out.rows(map(encode, found["files"]), FILES)
+    out.rows(map(encode, artifact["files"]), FILES)
     sink.write_text("\n")
-    _rows(out, found["versions"], VERSIONS)
+    _rows(out, artifact["versions"], VERSIONS)
 
 
 @click.command(
@@ -95,19 +97,19 @@ def get(
     call: StateCall, out: Output, path: str | None, to: Path | None, force: bool, **args: Any
 ) -> None:
     """Print a file, or save all files in a folder."""
-    found = call("artifact.show", given(args))
-    files = {file["path"]: file for file in found["files"]}
+    artifact = call("artifact.show", given(args))
+    files = {file["path"]: file for file in artifact["files"]}
     if path is not None and path not in files:
         raise Failed(f"there is no file {path!r}; there are: {', '.join(files)}", REFUSED)
     if to is None:
         if path is None and len(files) > 1:
-            note(f"this is {found['entry']}; --to FOLDER saves all {len(files)} files")
-        _print(_fetched(call, found, files[path or found["entry"]]))
+            note(f"this is {artifact['entry']}; --to FOLDER saves all {len(files)} files")
+        _print(_fetched(call, artifact, files[path or artifact["entry"]]))
         return
     chosen = [files[path]] if path else list(files.values())
     try:
         for file in _to_save(chosen, to, force=force):
-            data = _fetched(call, found, file)
+            data = _fetched(call, artifact, file)
             target = to / file["path"]
             target.parent.mkdir(parents=True, exist_ok=True)
             target.write_bytes(data)
@@ -174,7 +176,7 @@ def _print(data: bytes) -> None:
 def publish(call: StateCall, out: Output, paths: tuple[Path, ...], **args: Any) -> None:
     """Publish files, or the contents of a folder."""
     upload = replace(call, options={})
-    files = [_sent(upload, path, data) for path, data in _read(paths).items()]
+    files = [_file_entry(upload, path, data) for path, data in _read(paths).items()]
     reply = call("artifact.publish", {**given(args), "files": files})
     for warning in reply.get("warnings", ()):
         note(visible(warning))
@@ -192,7 +194,7 @@ def attached(call: StateCall, paths: tuple[Path, ...], item: str = "") -> Iterat
         # The key makes a repeated command link the same artifact, as `--op-id` needs.
         digest = hashlib.sha256(f"{item} {path} ".encode() + data).hexdigest()
         about["key"] = f"attached-{digest[:24]}"
-        stored = upload("artifact.publish", {**about, "files": [_sent(upload, path, data)]})
+        stored = upload("artifact.publish", {**about, "files": [_file_entry(upload, path, data)]})
         if "id" not in stored:
             raise Failed(f"{path} is not stored yet; run the command again", FAILED)
         is_picture = Path(path).suffix.lower() in (".png", ".jpg", ".jpeg", ".gif", ".webp")
@@ -205,15 +207,15 @@ def _read(paths: tuple[Path, ...]) -> Mapping[str, bytes]:
 
     try:
         real = [path.resolve() for path in paths]
-        found = [one for path in real for one in folder.read_folder(path.parent, path.name).items()]
-        names.check_paths([path for path, _ in found])
-        names.check_sizes({path: len(data) for path, data in found})
+        files = [one for path in real for one in folder.read_folder(path.parent, path.name).items()]
+        names.check_paths([path for path, _ in files])
+        names.check_sizes({path: len(data) for path, data in files})
     except Rejected as error:
         raise Failed(str(error), USAGE) from None
-    return dict(found)
+    return dict(files)
 
 
-def _sent(call: StateCall, path: str, data: bytes) -> Json:
+def _file_entry(call: StateCall, path: str, data: bytes) -> Json:
     """Return a file's entry for `artifact.publish`.
 
     A small file's bytes are in the entry. A larger one is uploaded now, and the entry lists its

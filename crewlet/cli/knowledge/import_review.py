@@ -13,7 +13,7 @@ from crewlet.features.artifacts.tables import importing
 from crewlet.features.artifacts.tables.columns import MAX_ROWS
 from crewlet.features.artifacts.tables.reading import Sheet
 
-TRIES: Final = 20
+MAX_TRIES: Final = 20
 """How often one write is tried while others keep changing the table."""
 
 
@@ -60,7 +60,7 @@ class ImportReview:
 
     def put(self, write: Json) -> Json:
         """Make a write of the import. It overwrites only what the person has agreed to."""
-        for _ in range(TRIES):
+        for _ in range(MAX_TRIES):
             try:
                 reply = self._call("data.put", {**write, "if_match": self._version})
             except Failed:

@@ -30,7 +30,7 @@ def _with_history(row: Row) -> Row:
     return stated
 
 
-def _parted(args: Args) -> Args:
+def _split_id(args: Args) -> Args:
     """Split the lesson's id, `HANDLE/KEY`, into the verb's two arguments."""
     seat, _, key = args["id"].partition("/")
     if not key:
@@ -72,7 +72,7 @@ LESSONS: Final = (
         words="lesson show",
         about="Show a lesson with its evidence, its turn and its versions.",
         params=(_id(),),
-        prepared=_parted,
+        prepared=_split_id,
         shown=_with_history,
         examples="lesson show dev/crash-label",
     ),

@@ -24,7 +24,7 @@ from crewlet.cli.knowledge.page_options import (
 )
 from crewlet.common.text_files import NotText, decoded
 
-MERGES: Final = 3
+MAX_MERGES: Final = 3
 """How often `edit` merges with changes that others saved meanwhile."""
 
 file_option = click.option(
@@ -180,7 +180,7 @@ def edit(
 def _save(call: StateCall, base: Json, draft: _Draft, note: Json) -> Json:
     """Save the draft, merged with what others have saved since the version `base`.
 
-    Raises Failed if they changed the same part, or if the page changes more than MERGES times.
+    Raises Failed if they changed the same part, or if the page changes more than MAX_MERGES times.
     """
     from crewlet.features.knowledge.pages.edits import merged
 
@@ -192,7 +192,7 @@ def _save(call: StateCall, base: Json, draft: _Draft, note: Json) -> Json:
         try:
             reply = call("page.set", {"page": id, "body": text, "if_match": tried, **note})
         except Failed as error:
-            if error.code != REFUSED or merges == MERGES:
+            if error.code != REFUSED or merges == MAX_MERGES:
                 raise
             latest = call.read("page.show", {"page": id})
             merges = merges + 1

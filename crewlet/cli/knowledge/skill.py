@@ -61,13 +61,13 @@ def import_skills(data: Path, out: Output, folder: Path, encoding: str) -> int:
     from crewlet.features.knowledge.skills.folder import skills_in
 
     _rows(data, "skill.ls")  # one refusal for a company without skills, not one for each
-    if not (found := list(skills_in(folder, encoding))):
+    if not (local_skills := list(skills_in(folder, encoding))):
         raise Failed(f"there is no SKILL.md in or below {folder}", USAGE)
     terminal = Terminal(data)
     rows: list[Row] = []
     first: dict[str, LocalSkill] = {}
-    for number, local in enumerate(found):
-        terminal.progress("importing", number, len(found))
+    for number, local in enumerate(local_skills):
+        terminal.progress("importing", number, len(local_skills))
         if local.left_out:
             rows.append(_refused(local.path.name, local.left_out) | {"action": "skipped"})
             continue

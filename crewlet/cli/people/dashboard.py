@@ -68,8 +68,8 @@ def invite(
     """
     args = given_only({"person": person, "role": role, "name": name, "email": email})
     adds_seat = name and role != "viewer"
-    told = _warn_of_restart(data) if adds_seat and out.format == "table" else ""
-    _print_link(ask(data, "invite", args), out, told)
+    printed_warning = _warn_of_restart(data) if adds_seat and out.format == "table" else ""
+    _print_link(ask(data, "invite", args), out, printed_warning)
 
 
 def _warn_of_restart(data: Path) -> str:
@@ -82,14 +82,14 @@ def _warn_of_restart(data: Path) -> str:
     return ""
 
 
-def _print_link(rows: Iterable[bytes], out: Output, told: str = "") -> None:
-    """Print the login link and its warnings, except `told`, which was printed already."""
+def _print_link(rows: Iterable[bytes], out: Output, printed_warning: str = "") -> None:
+    """Print the login link and its warnings, but do not repeat `printed_warning`."""
     for row in rows:
         if out.format == "table":
             link = json.loads(row)
             click.echo(link["url"])
             for warning in link.get("warnings", ()):
-                if warning != told:
+                if warning != printed_warning:
                     click.echo(warning, err=True)
         else:
             out.one(row)

@@ -49,9 +49,9 @@ def create(name: str, role: str, days: float, person: str | None, data: Path, ou
         if out.format != "table":
             out.one(row)
             continue
-        made = json.loads(row)
-        click.echo(made["token"])
-        until = made["expires_at"][:10]
+        created = json.loads(row)
+        click.echo(created["token"])
+        until = created["expires_at"][:10]
         click.echo(f"{name}: {role} until {until}; the token cannot be shown again", err=True)
 
 

@@ -38,9 +38,9 @@ COLUMNS: Final = (
     Column("id", least=36),
     Column("summary", free=True),
 )
-ON_A_TERMINAL: Final = (Column("second", "time (utc)", least=14), COLUMNS[1], COLUMNS[4])
+TERMINAL_COLUMNS: Final = (Column("second", "time (utc)", least=14), COLUMNS[1], COLUMNS[4])
 
-MOST: Final = 10_000
+MAX_EVENTS: Final = 10_000
 """The most past events that one command prints."""
 
 CATEGORIES: Final = (
@@ -58,7 +58,7 @@ CATEGORIES: Final = (
 NO_HEAD: Final = {"cursor": "", "coverage": {"nodes": [], "complete": True}}
 """A search sends its cursor and coverage in a first row, the head. This replaces a missing one."""
 
-FROM_THE_BROKER: Final = frozenset({"follow", "last", "type", "seat", "since"})
+BROKER_ONLY_ARGS: Final = frozenset({"follow", "last", "type", "seat", "since"})
 """With only these arguments, `--follow` reads the broker alone and waits for no other node."""
 
 
@@ -67,7 +67,7 @@ FROM_THE_BROKER: Final = frozenset({"follow", "last", "type", "seat", "since"})
 @click.option(
     "-n",
     "--last",
-    type=click.IntRange(0, MOST),
+    type=click.IntRange(0, MAX_EVENTS),
     metavar="N",
     help="Number of past events; default 20, all with --since, else 0 with --follow.",
 )
@@ -90,7 +90,7 @@ def events(follow: bool, last: int | None, data: Path, out: Output, **filters: A
     if follow and (filters["cursor"] or filters["until"]):
         raise click.UsageError("--follow shows new events; leave out --cursor and --until")
     if last is None:
-        last = MOST if filters["since"] else 0 if follow else 20
+        last = MAX_EVENTS if filters["since"] else 0 if follow else 20
     args = {**history.given(filters), "follow": follow, "last": last}
     if follow and sys.stderr.isatty():
         (status,) = map(json.loads, ask(data, "status"))
@@ -99,14 +99,14 @@ def events(follow: bool, last: int | None, data: Path, out: Output, **filters: A
     head, rows = _search(data, args, follow=follow)
     if follow and (missing := history.missing(head["coverage"])):
         click.echo(f"crewlet: {visible(missing)}", err=True)
-    columns = ON_A_TERMINAL if sys.stdout.isatty() else COLUMNS
+    columns = TERMINAL_COLUMNS if sys.stdout.isatty() else COLUMNS
     shown = out.stream(map(_table_row, rows) if out.format == "table" else rows, columns)
     if not shown and out.format == "table" and last and not head["cursor"]:
         click.echo("crewlet: no matching event is stored", err=True)
     if not follow:
         # A script that got all the events that it asked for needs no hint about older ones.
         is_paging = "cursor" in args
-        may_be_cut_short = shown < last or shown == MOST
+        may_be_cut_short = shown < last or shown == MAX_EVENTS
         if is_paging or may_be_cut_short or sys.stderr.isatty():
             history.say_cursor(head["cursor"], "events")
         history.check_complete(head["coverage"])
@@ -116,7 +116,7 @@ def _search(
     data: Path, args: Mapping[str, object], *, follow: bool
 ) -> tuple[Mapping[str, Any], Iterator[bytes]]:
     """Return the head (see NO_HEAD) and the events, each as JSON."""
-    if follow and set(args) <= FROM_THE_BROKER:
+    if follow and set(args) <= BROKER_ONLY_ARGS:
         return NO_HEAD, ask(data, "events", args, follow=follow)
     rows = ask(data, "history.search", args, follow=follow)
     return json.loads(next(rows, b"null")) or NO_HEAD, rows

@@ -49,11 +49,11 @@ def _lines(row: bytes) -> Iterator[str]:
         text,
     )
 
-    found = msgspec.json.decode(row, type=results.CompanyReport)
-    sections = text.sections(found)
+    company_report = msgspec.json.decode(row, type=results.CompanyReport)
+    sections = text.sections(company_report)
     key_width = max(len(line.key) for lines in sections.values() for line in lines)
     columns = shutil.get_terminal_size((1000, 0)).columns
-    yield visible(text.heading(found))
+    yield visible(text.heading(company_report))
     for name, lines in sections.items():
         yield ""
         for index, line in enumerate(lines):

@@ -18,7 +18,7 @@ type Json = Mapping[str, Any]
 
 COLUMNS: Final = tuple(Column(name) for name in ("step", "at", "took", "tokens", "usd"))
 
-LABEL: Final = 70
+LABEL_CHARS: Final = 70
 """The most characters of a step's label."""
 TEXT_LINES: Final = 20
 
@@ -144,7 +144,7 @@ def _rows(line: Line, began: datetime, branch: str, indent: str) -> Iterator[Row
     `began` is the turn's start. `branch` goes before this line's label, and `indent` before the
     branches of its children.
     """
-    label = line.label if len(line.label) <= LABEL else line.label[: LABEL - 3] + "..."
+    label = line.label if len(line.label) <= LABEL_CHARS else line.label[: LABEL_CHARS - 3] + "..."
     offset = line.at and datetime.fromisoformat(line.at).timestamp() - began.timestamp()
     tokens = line.spend and line.spend["input_tokens"] + line.spend["output_tokens"]
     yield {

@@ -47,12 +47,12 @@ def webhook() -> None:
     "--payload", type=click.File("rb"), metavar="FILE", help="Send this JSON; - is standard input."
 )
 @remote_options
-def send_test(data: Path, out: Output, payload: BinaryIO | None, **given: Any) -> None:
+def send_test(data: Path, out: Output, payload: BinaryIO | None, **options: Any) -> None:
     """Send a signed test delivery and show whom it woke.
 
     The node signs a small payload with the secret of SOURCE and posts it to its own listener.
     """
-    args = {key: value for key, value in given.items() if value}
+    args = {key: value for key, value in options.items() if value}
     if payload is not None:
         args["payload"] = _text_of(payload)
     for row in ask(data, "webhook.test", args):

@@ -19,7 +19,7 @@ from crewlet.cli.common.options import examples, output_option
 from crewlet.cli.common.output import Output, encode
 from crewlet.cli.common.state import StateCall
 
-PATIENCE_S: Final = 120.0
+KILL_AFTER_S: Final = 120.0
 """After this long, a node of the crash demo is killed, so that the demo cannot hang."""
 
 
@@ -112,7 +112,7 @@ def _node(
                     return line.strip()
             raise Failed(f"the demo's node ended too early: {line.strip()}")
 
-        watchdog = threading.Timer(PATIENCE_S, node.kill)
+        watchdog = threading.Timer(KILL_AFTER_S, node.kill)
         watchdog.start()
         try:
             yield node, wait_for

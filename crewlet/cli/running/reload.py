@@ -32,12 +32,12 @@ def stamps(folder: Path, files: Sequence[Path], data: Path) -> dict[Path, tuple[
             "put the company file into a folder of its own",
             USAGE,
         )
-    found = {}
+    by_path = {}
     for path in (*files, *(Path(one) for one in entries if one.endswith(".py"))):
         with suppress(OSError):  # an editor may be replacing it
             stat = path.stat()
-            found[path] = stat.st_mtime_ns, stat.st_size
-    return found
+            by_path[path] = stat.st_mtime_ns, stat.st_size
+    return by_path
 
 
 def _entries(folder: Path, data: Path) -> Iterator[str]:

@@ -57,16 +57,16 @@ _NO_SUCH_JOB: Final = (3, 113)
 _PASSWORD: Final = re.compile(r"(?i)(_proxy(?:=|</key>\s*<string>)(?:\w+://)?|://)\S*@")
 """The `user:password@` of a URL or a proxy variable in a service's file. Group 1 precedes it."""
 
-_ON_WSL: Final = (
+_WSL_NOTE: Final = (
     "WSL ends soon after its last terminal, and the node with it. In %UserProfile%\\.wslconfig, set"
     " `instanceIdleTimeout=-1` under [general] and `vmIdleTimeout=-1` under [wsl2]; then run"
     " `wsl --shutdown` and open WSL again"
 )
-_ON_SSH_AGENT: Final = (
+_SSH_AGENT_NOTE: Final = (
     "the service uses this login's SSH agent; if a repository needs it, stay logged in, and install"
     " again when SSH_AUTH_SOCK changes"
 )
-_ON_CLOSED_FOLDERS: Final = (
+_CLOSED_FOLDERS_NOTE: Final = (
     "macOS may close Documents, Desktop, Downloads and other disks to a service; keep crewlet, the"
     " company and its repository elsewhere"
 )
@@ -305,7 +305,7 @@ def _has_started(service: Service) -> bool:
 def _with_log(service: Service, problem: str) -> Failed:
     lines = [f"{problem}; its log ends with:", *(f"  {line}" for line in service.log_tail())]
     if syscalls.MACOS:
-        lines.append(_ON_CLOSED_FOLDERS)
+        lines.append(_CLOSED_FOLDERS_NOTE)
     return Failed("\n".join(lines))
 
 
@@ -334,9 +334,9 @@ def _note_differences(company: Path) -> None:
     if names := [name for name in left_out() if stored.get(name) != os.environ[name]]:
         note(visible(f"the service does not get this shell's {', '.join(names)}"))
     if "SSH_AUTH_SOCK" in carried():
-        note(_ON_SSH_AGENT)
+        note(_SSH_AGENT_NOTE)
     if "microsoft" in platform.release().lower() or "WSL_DISTRO_NAME" in os.environ:
-        note(_ON_WSL)
+        note(_WSL_NOTE)
 
 
 def _check_without_the_shell(company: Path) -> None:
@@ -348,8 +348,8 @@ def _check_without_the_shell(company: Path) -> None:
     from crewlet.cli.running.service_variables import carried
     from crewlet.company import FileRefused, env_file, load_company
 
-    own = {name: os.environ[name] for name in ("HOME", "USER", "PATH") if name in os.environ}
-    stored = env_file.read(company.parent) | own | carried()
+    basics = {name: os.environ[name] for name in ("HOME", "USER", "PATH") if name in os.environ}
+    stored = env_file.read(company.parent) | basics | carried()
     hint = "a service does not get this shell's variables; `crewlet secret set NAME` stores one"
     try:
         loaded = load_company(company, env=stored)

@@ -20,7 +20,7 @@ _SETTING: Final = re.compile(
 
 _MAY_BE_SECRET: Final = re.compile(r"KEY|TOKEN|SECRET|PASS|HEADERS|AUTH_CONFIG")
 
-_OF_SESSION: Final = re.compile(
+_SESSION_VARIABLE: Final = re.compile(
     r"HOME|USER|LOGNAME|SHELL|TMPDIR|(OLD)?PWD|SHLVL|PS\d|_.*|I?TERM(_\w+)?|\w*(COLOR|DISPLAY)\w*"
     r"|(DBUS|XPC|TMUX|WSL|LESS|HIST|VIRTUAL_ENV)\w*|XDG_\w+(?<!_HOME)|SSH_(CLIENT|CONNECTION|TTY)"
     r"|EDITOR|VISUAL|PAGER|CREWLET_DATA"
@@ -34,12 +34,12 @@ def carried() -> dict[str, str]:
     API keys and tokens are left out: they belong in `.env`.
     """
     listed = {*child_environment("basic"), *toolchains.VARIABLES}
-    found = {
+    variables = {
         name: value for name, value in _lasting().items() if name in listed or _is_setting(name)
     }
-    for name in found.keys() & {*network.TRUST_VARIABLES, "PYTHONPATH"}:
-        found[name] = os.pathsep.join(map(os.path.abspath, found[name].split(os.pathsep)))
-    return found | {"PATH": absolute_path()}
+    for name in variables.keys() & {*network.TRUST_VARIABLES, "PYTHONPATH"}:
+        variables[name] = os.pathsep.join(map(os.path.abspath, variables[name].split(os.pathsep)))
+    return variables | {"PATH": absolute_path()}
 
 
 def left_out() -> list[str]:
@@ -63,5 +63,5 @@ def _lasting() -> dict[str, str]:
     return {
         name: value
         for name, value in sorted(env_file.inherited().items())
-        if value and not _OF_SESSION.fullmatch(name) and "/com.apple.launchd." not in value
+        if value and not _SESSION_VARIABLE.fullmatch(name) and "/com.apple.launchd." not in value
     }

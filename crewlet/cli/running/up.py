@@ -73,8 +73,8 @@ def up(
 
         if company is None and not COMPANY_FILE.is_file():
             raise click.UsageError("--reload needs a company file; `crewlet init` writes one")
-        given = {"node": node, "data": data, "port": port, "mode": mode, "output": out.format}
-        words = [f"--{name}={value}" for name, value in given.items() if value is not None]
+        options = {"node": node, "data": data, "port": port, "mode": mode, "output": out.format}
+        words = [f"--{name}={value}" for name, value in options.items() if value is not None]
         words += (["--apply"] if apply else []) + (["--quiet"] if quiet else [])
         files = [company or COMPANY_FILE, *filter(None, [node])]
         return Reloader(["up", *words, "--", str(files[0])], files, data).run()

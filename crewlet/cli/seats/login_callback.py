@@ -29,7 +29,7 @@ class Callback:
 
             def do_GET(self) -> None:
                 url = f"http://127.0.0.1:{callback.port}{self.path}"
-                ours = callback._is_ours(url)
+                ours = callback._is_this_login(url)
                 self.send_response(200 if ours else 404)
                 self.send_header("Content-Type", "text/plain")
                 self.end_headers()
@@ -70,14 +70,14 @@ class Callback:
         except queue.Empty:
             raise Failed(f"the login did not end within {WAIT_S:.0f} s; start it again") from None
 
-    def _is_ours(self, url: str) -> bool:
+    def _is_this_login(self, url: str) -> bool:
         return ("state", self._state) in parse_qsl(url.partition("?")[2])
 
     def _read_pasted(self) -> None:
         # Not sys.stdin: a thread that holds its lock aborts the interpreter at its exit.
         with suppress(OSError), open(0, "rb", buffering=0, closefd=False) as lines:
             for line in lines:
-                if self._is_ours(url := line.decode(errors="replace").strip()):
+                if self._is_this_login(url := line.decode(errors="replace").strip()):
                     self._urls.put(url)
                 elif url:
                     click.echo("crewlet: that address is not the end of this login", err=True)

@@ -29,9 +29,9 @@ from crewlet.cli.common.terminal import visible, visible_lines
 from crewlet.cli.common.transcript import without_bookkeeping
 from crewlet.common.display_names import word
 
-LONG_S: Final = 10
-BACKLOG: Final = 10
-"""The table mentions a reflection that has run for LONG_S, and BACKLOG turns waiting for one."""
+LONG_REFLECTION_S: Final = 10
+REFLECTION_BACKLOG: Final = 10
+"""The table mentions a reflection that has run this long, and this many turns waiting for one."""
 
 EPILOG: Final = "`crewlet seats` lists all seats; `crewlet why HANDLE` explains an idle one."
 LIST_EPILOG = """\b
@@ -52,7 +52,7 @@ COLUMNS: Final = columns_of(
     spare="turns last_turn name kind unit contact",
 )
 
-_OWN_HOLD: Final = re.compile(r"^resting \(held: (setup|provider|budget|paused|run|no handler)\)")
+_NODE_HOLD: Final = re.compile(r"^resting \(held: (setup|provider|budget|paused|run|no handler)\)")
 
 
 def _confirmed(args: Args, what: str = "all messages") -> Args:
@@ -268,9 +268,9 @@ def in_words(row: bytes) -> bytes:
     also mentions a reflection that runs long, and a backlog of them.
     """
     shown = json.loads(row)
-    state = _OWN_HOLD.sub(lambda hold: word("state", hold[1]), shown["state"])
-    if (for_s := shown.get("reflecting_s") or 0) >= LONG_S:
+    state = _NODE_HOLD.sub(lambda hold: word("state", hold[1]), shown["state"])
+    if (for_s := shown.get("reflecting_s") or 0) >= LONG_REFLECTION_S:
         state += f"; reflects for {for_s:.0f} s"
-    if (backlog := shown.get("to_reflect") or 0) >= BACKLOG:
+    if (backlog := shown.get("to_reflect") or 0) >= REFLECTION_BACKLOG:
         state += f"; {backlog} turns to reflect on"
     return encode({**shown, "state": state})

@@ -42,8 +42,8 @@ def ls(handle: str, every: bool, data: Path, out: Output) -> None:
     places where the company file and a server disagree, the schemas that were fitted to models,
     and the fields of a server's answers that are not used; with --all, every unused field.
     """
-    found = ask(data, "tools.ls", {"handle": handle, "all": every}, is_slow=True)
-    rows = [json.loads(row) for row in found]
+    reply = ask(data, "tools.ls", {"handle": handle, "all": every}, is_slow=True)
+    rows = [json.loads(row) for row in reply]
     listed = [row for row in rows if "problem" not in row]
     if out.format == "table":
         listed = [{**row, "description": _first_line(row["description"])} for row in listed]

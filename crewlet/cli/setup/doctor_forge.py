@@ -111,7 +111,7 @@ async def _reads(
     async for line in _logins(company, forge, check):
         yield line
     if not repository.is_admin:
-        async for line in _without_role(company, forge, check):
+        async for line in _members_without_role(company, forge, check):
             yield line
 
 
@@ -147,21 +147,26 @@ async def _logins(company: Company, forge: Forge, check: str) -> AsyncIterator[L
             yield "warning", check, why, "correct its `contact`, or give that account write access"
 
 
-async def _without_role(company: Company, forge: Forge, check: str) -> AsyncIterator[Line]:
+async def _members_without_role(company: Company, forge: Forge, check: str) -> AsyncIterator[Line]:
     """Warn of the repository's members who have no role in the company."""
-    own = await forge.me()
+    node_login = await forge.me()
     people = People(company, forge)
     members = await forge.possible_writers() or ()
-    logins = [login for login in members if login != own and people.seat(login) is None]
+    logins = [login for login in members if login != node_login and people.seat(login) is None]
     for login in logins[:MAX_PEOPLE]:
         why = f"{login} has no role, and so can stop a merge, but cannot direct agents or say yes"
-        edit = how_to_add(company, forge.address.vendor, login, own)
+        edit = how_to_add(company, forge.address.vendor, login, node_login)
         of_bot = how_to_add_bot(company, forge.address.vendor, login)
         fix = f"{edit}; for a bot, {of_bot}; a running node needs `crewlet apply`"
         yield "warning", check, why, fix
     if more := len(logins[MAX_PEOPLE:]):
         why = f"the same holds for {counted(more, 'more member')}"
-        yield "warning", check, why, f"add their roles, or make {own} an admin of the repository"
+        yield (
+            "warning",
+            check,
+            why,
+            f"add their roles, or make {node_login} an admin of the repository",
+        )
 
 
 def _shared_token(company: Company, token: str, check: str) -> Iterator[Line]:

@@ -61,8 +61,10 @@ async def try_budgets(company: Company, folder: Path) -> AsyncIterator[Finding]:
             why = "with `acp`, `args` or `pass_env`, a test could reach a paid endpoint"
             yield Finding("skipped", f"budget of {seat.handle}", why)
         elif shutil.which(folder / name if "/" in name else name):  # or another finding says so
-            with TemporaryDirectory(prefix="crewlet-doctor-", ignore_cleanup_errors=True) as own:
-                yield await _try_budget(company, seat.handle, handler, folder, Path(own))
+            with TemporaryDirectory(
+                prefix="crewlet-doctor-", ignore_cleanup_errors=True
+            ) as scratch:
+                yield await _try_budget(company, seat.handle, handler, folder, Path(scratch))
 
 
 async def _try_budget(
@@ -106,11 +108,16 @@ async def _redirected(
     handler = replace(handler, program=program, timeout_s=WAIT_S)
     tried = cut_off(company, lambda spec: True)
     seats = [replace(one, handler=handler) if one.handle == handle else one for one in tried.seats]
-    own = company.workspaces.get(handle) or WorkspaceSpec()
+    workspace = company.workspaces.get(handle) or WorkspaceSpec()
     spec = WorkspaceSpec(
-        sandbox=own.sandbox, network=own.network, read=own.read, wrapper=own.wrapper
+        sandbox=workspace.sandbox,
+        network=workspace.network,
+        read=workspace.read,
+        wrapper=workspace.wrapper,
     )
-    if own.repo and shutil.which("git"):
+    if workspace.repo and shutil.which("git"):
         await git(None, "init", "--quiet", "--bare", str(repository))
-        spec = replace(spec, repo=str(repository), push=(OWN_BRANCHES,) if own.is_closed else None)
+        spec = replace(
+            spec, repo=str(repository), push=(OWN_BRANCHES,) if workspace.is_closed else None
+        )
     return replace(tried, seats=tuple(seats), workspaces={handle: spec})

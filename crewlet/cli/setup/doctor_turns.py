@@ -90,9 +90,9 @@ async def try_turns(
     depends_on_path = dict(_running_scripts(workspaces)) if names else {}
     failed_with_names: list[Finding] = []
 
-    def add_unless_doubted(found: Finding) -> None:
-        is_doubted = found.state == "failed" and found.check in depends_on_path
-        (failed_with_names.append if is_doubted else add)(found)
+    def add_unless_doubted(finding: Finding) -> None:
+        is_doubted = finding.state == "failed" and finding.check in depends_on_path
+        (failed_with_names.append if is_doubted else add)(finding)
 
     probe = _Probe(company, add_unless_doubted)
     async with _node(tried, folder, node_data, names, probe.setup) as node:
@@ -113,18 +113,18 @@ async def try_turns(
             again.append(await _turn(node, probe, handle, workspaces[handle]))
         return any((one.state, one.check) == ("ok", check) for one in again)
 
-    for found in failed_with_names:
-        note(f"the {found.check} has failed; trying whether the data folder's path is the cause")
+    for finding in failed_with_names:
+        note(f"the {finding.check} has failed; trying whether the data folder's path is the cause")
         # In this order, a test that fails every second time does not seem to follow the path.
-        if node_data is None or not await passes(found.check, []):
-            add(found)
-        elif await passes(found.check, []) and not await passes(found.check, names):
-            add(_blaming_the_path(found, node_data, folder))
+        if node_data is None or not await passes(finding.check, []):
+            add(finding)
+        elif await passes(finding.check, []) and not await passes(finding.check, names):
+            add(_blaming_the_path(finding, node_data, folder))
         else:
-            add(_unstable(found))
+            add(_as_unstable(finding))
     if not offline:
-        async for found in try_budgets(company, folder):
-            add(found)
+        async for finding in try_budgets(company, folder):
+            add(finding)
 
 
 async def try_tool_servers(
@@ -164,16 +164,16 @@ def _running_scripts(workspaces: Mapping[str, WorkspaceSpec]) -> Iterator[tuple[
             yield _TURN.format(handle), handle
 
 
-def _unstable(found: Finding) -> Finding:
+def _as_unstable(finding: Finding) -> Finding:
     why = "it is unstable: it has both failed and passed, with the same names in its path"
     fix = "mend the test or the download that fails at times, because it will also fail good work"
-    return replace(found, detail=f"{why}\n{found.detail}", fix=fix)
+    return replace(finding, detail=f"{why}\n{finding.detail}", fix=fix)
 
 
-def _blaming_the_path(found: Finding, data: Path, folder: Path) -> Finding:
+def _blaming_the_path(finding: Finding, data: Path, folder: Path) -> Finding:
     names = " and ".join(f"`{name}`" for name in unusual_names(data))
     why = f"it fails with {names} in the checkout's path, as on the node, and passes without"
-    return replace(found, detail=f"{why}\n{found.detail}", fix=how_to_move(data, folder))
+    return replace(finding, detail=f"{why}\n{finding.detail}", fix=how_to_move(data, folder))
 
 
 @asynccontextmanager
@@ -273,10 +273,10 @@ class _Probe:
         if event.type == AccessRefused.TYPE:
             refused = event.read(AccessRefused)
             check = f"network of {refused.agent_role}"
-            found = Finding("warning", check, f"{refused.target} was refused", refused.fix)
-            if found not in self._refused:  # the turn and its check each have a gateway
-                self._refused.append(found)
-                self._add(found)
+            finding = Finding("warning", check, f"{refused.target} was refused", refused.fix)
+            if finding not in self._refused:  # the turn and its check each have a gateway
+                self._refused.append(finding)
+                self._add(finding)
 
     @asynccontextmanager
     async def _inside(self, turn: Turn) -> AsyncIterator[None]:
@@ -319,14 +319,14 @@ class _Probe:
             why = f"a shell cannot commit in the sandbox: {output}"
             fix = "add the folder that it misses to `workspace.read`, or set SHELL to bash"
             self._add(Finding("warning", f"git of {handle}", why, fix))
-        async for found in try_sandbox(shell, handle, self._company.workspaces[handle]):
-            self._add(found)
+        async for finding in try_sandbox(shell, handle, self._company.workspaces[handle]):
+            self._add(finding)
         for tool in tools:
-            found = await _tool(shell, tool, f"{tool} of {handle}")
-            if found.state != "ok" and spec.setup:  # which may install the tool
+            finding = await _tool(shell, tool, f"{tool} of {handle}")
+            if finding.state != "ok" and spec.setup:  # which may install the tool
                 await prepared(turn, shell)
-                found = await _tool(shell, tool, f"{tool} of {handle}")
-            self._add(found)
+                finding = await _tool(shell, tool, f"{tool} of {handle}")
+            self._add(finding)
         if ran is not None:
             self._add(_check(turn, spec, workspace, ran))
 

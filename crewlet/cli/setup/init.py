@@ -74,8 +74,15 @@ class _Options:
     @property
     def wants_team(self) -> bool:
         """Whether an option was given that only a company from a template uses."""
-        given = (self.template, self.mission, self.repo, self.person, self.login, self.provider)
-        return any(given)
+        team_options = (
+            self.template,
+            self.mission,
+            self.repo,
+            self.person,
+            self.login,
+            self.provider,
+        )
+        return any(team_options)
 
 
 @click.command(epilog=EPILOG)
@@ -103,14 +110,14 @@ class _Options:
 @click.option("--base-url", metavar="URL", help="The model's endpoint.")
 @click.option("-y", "--yes", is_flag=True, help="Ask nothing; use the defaults.")
 @output_option
-def init(yes: bool, out: Output, **given: Any) -> int:
+def init(yes: bool, out: Output, **values: Any) -> int:
     """Write a new company file.
 
     It has you, a lead and a worker, a tracker, pages and a budget. On a terminal, this asks for
     what the options leave open. Keys go to .env, which git is told to ignore. It never overwrites a
     file. The handlers python, command and openai get only roles.
     """
-    options = _Options(**given)
+    options = _Options(**values)
     ask = _Questions(silent=yes or not _on_terminal())
     _refuse_existing(options.folder / COMPANY_FILE)
     if options.handler is None and not options.wants_team:
@@ -164,17 +171,17 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     if token:
         keys[token] = variables.get(token) or ("" if ask.silent else here.ask_for_token())
     in_file = here.repo_in_file(repo, folder)
-    found = init_workspace.NEW
+    facts = init_workspace.NEW
     if repo != here.NEW:
-        found = init_workspace.examine(in_file, folder, keys.get(token, ""))
-    account = init_workspace.checked_login(found, keys.get(token, ""), options.login or "")
-    setup, check = _commands(found, ask)
-    forge = found.address.vendor if found.address and check else ""
+        facts = init_workspace.examine(in_file, folder, keys.get(token, ""))
+    account = init_workspace.checked_login(facts, keys.get(token, ""), options.login or "")
+    setup, check = _commands(facts, ask)
+    forge = facts.address.vendor if facts.address and check else ""
     person = options.person or here.person_here(folder)
     if url := url_for_notices(variables.get(NOTIFY_URL), silent=ask.silent):
         keys[NOTIFY_URL] = url
     if forge and asks_login:
-        account = init_workspace.ask_for_login(found, keys[token])
+        account = init_workspace.ask_for_login(facts, keys[token])
     if options.login and not forge:
         note("--login is not used, because this company opens no pull requests")
     team = Team(
@@ -192,34 +199,34 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
         repo=in_file,
         setup=setup,
         check=check,
-        base=found.base,
-        tests=found.proposal.tests,
-        hosts=init_workspace.hosts_for(found),
+        base=facts.base,
+        tests=facts.proposal.tests,
+        hosts=init_workspace.hosts_for(facts),
         forge=forge,
         account=account,
-        email=found.email,
+        email=facts.email,
         token=token,
         timezone=local_zone(),
         notifies=bool(url),
     )
-    _write_team(team, folder, keys, found, out)
+    _write_team(team, folder, keys, facts, out)
 
 
-def _commands(found: RepositoryFacts, ask: _Questions) -> tuple[str, str]:
+def _commands(facts: RepositoryFacts, ask: _Questions) -> tuple[str, str]:
     """Return `setup` and `check`: the proposed commands, unless the user changes them."""
     from crewlet.cli.setup.init_team import NONE
     from crewlet.cli.setup.init_workspace import about_optional
 
-    if setup := found.proposal.setup:
-        ask.explain(about_optional(setup, found))
+    if setup := facts.proposal.setup:
+        ask.explain(about_optional(setup, facts))
         setup = ask(None, "What prepares a fresh checkout? A command or `none`", setup)
-    if check := found.proposal.check:
+    if check := facts.proposal.check:
         check = ask(None, "What must pass before you are asked to merge? Or `none`", check)
     return "" if setup == NONE else setup, "" if check == NONE else check
 
 
 def _write_team(
-    team: Team, folder: Path, keys: dict[str, str], found: RepositoryFacts, out: Output
+    team: Team, folder: Path, keys: dict[str, str], facts: RepositoryFacts, out: Output
 ) -> None:
     """Write the team's files and print the next steps. `keys` are the variables for `.env`."""
     from crewlet.cli.setup import init_team as here
@@ -227,7 +234,7 @@ def _write_team(
     from crewlet.company import env_file
     from crewlet.company.templates import LABEL
 
-    is_new = found is init_workspace.NEW
+    is_new = facts is init_workspace.NEW
     company = _parsed(team.text(), keys)
     written = _write(folder, {str(COMPANY_FILE): team.text()})
     notes = list(here.finish(folder, team, keys, new_repo=is_new))
@@ -239,12 +246,12 @@ def _write_team(
     task = f"work new {argument(team.template.first_task)} --assignee {company.seats[2].handle}"
     steps += ["crewlet doctor    # tries the model and a turn in the sandbox", "crewlet up"]
     if team.forge:
-        notes += init_workspace.add_label(found, keys[team.token])
+        notes += init_workspace.add_label(facts, keys[team.token])
         steps.append(f"# then give an issue the label `{LABEL}`")
     else:
         steps.append(f"crewlet {task}    # in a second terminal")
     about = [f"{name} is in .env" for name in keys if stored.get(name)]
-    summary = list(init_workspace.summary(team, found))
+    summary = list(init_workspace.summary(team, facts))
     _report(out, company, written, steps, about + summary)
     for line in notes if out.format == "table" else summary + notes:
         note(visible(line))
@@ -265,17 +272,17 @@ def _worker(options: _Options, ask: _Questions, variables: Mapping[str, str]) ->
     """Return the handler, and the provider of an `agent`."""
     from crewlet.cli.setup.init_team import workers_found
 
-    found = workers_found(variables)
+    workers = workers_found(variables)
     handler = options.handler
     provider = options.provider
     if provider and handler not in (None, "agent"):
         raise Failed("--provider needs --handler agent", USAGE)
     if handler is None and provider is None:
-        ask.explain(f"found {name}: {reason}" for name, reason in found.items())
+        ask.explain(f"found {name}: {reason}" for name, reason in workers.items())
         ask.explain(["anthropic, openai, google and local are models; the others are programs"])
-        first = next(iter(found), "anthropic")
+        first = next(iter(workers), "anthropic")
         handler, provider = _WORKERS[ask(None, "Who does the work?", first, click.Choice(_WORKERS))]
-    with_key = (_WORKERS[name][1] for name in found)
+    with_key = (_WORKERS[name][1] for name in workers)
     return handler or "agent", provider or next(filter(None, with_key), "anthropic")
 
 
@@ -334,14 +341,14 @@ class _Questions:
 
     def __call__(
         self,
-        given: str | None,
+        value: str | None,
         question: str,
         default: str | None,
         choices: click.Choice[str] | None = None,
     ) -> str:
-        if given is None and not self.silent:
-            given = click.prompt(question, default=default, type=choices, err=True)
-        return ((default or "") if given is None else given).strip()
+        if value is None and not self.silent:
+            value = click.prompt(question, default=default, type=choices, err=True)
+        return ((default or "") if value is None else value).strip()
 
 
 def _parsed(text: str, keys: Iterable[str]) -> Company:

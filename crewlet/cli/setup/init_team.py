@@ -38,11 +38,11 @@ The node needs one token for this repository.
 def workers_found(variables: Mapping[str, str]) -> dict[str, str]:
     """Return each handler or provider that could work here, the readiest first, with the reason."""
     keys = {name.replace("gemini", "google"): key for name, key in PROVIDER_KEYS.items()}
-    found = {name: f"{key} is set" for name, key in keys.items() if variables.get(key)}
+    reasons = {name: f"{key} is set" for name, key in keys.items() if variables.get(key)}
     for name in PROGRAM_KEYS:
         if path := shutil.which(name):
-            found[name] = f"the program {path}"
-    return found
+            reasons[name] = f"the program {path}"
+    return reasons
 
 
 def key_variable(handler: str, provider: str, base_url: str, variables: Mapping[str, str]) -> str:

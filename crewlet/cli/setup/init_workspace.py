@@ -162,14 +162,13 @@ def hosts_for(found: RepositoryFacts) -> tuple[str, ...]:
 def unlisted_mirrors(proposal: Proposal, entries: Sequence[str]) -> list[NamedMirror]:
     """Return the mirrors that the repository names and the `network` `entries` do not allow."""
     hosts = Hosts(entries)
-    own = {one.address for one in UserMirrors().mirrors} if hosts.has_mirrors else set()
+    user_mirrors = {one.address for one in UserMirrors().mirrors} if hosts.has_mirrors else set()
     unlisted = (one for one in proposal.mirrors if not hosts.lists(one.host, one.port))
-    return [one for one in unlisted if (one.host, one.port) not in own]
+    return [one for one in unlisted if (one.host, one.port) not in user_mirrors]
 
 
 def add_label(found: RepositoryFacts, token: str) -> Iterator[str]:
-    """Create the label that gives issues to the agents. If that fails, yield advice for the
-    user."""
+    """Create the label that gives issues to the agents. If that fails, yield advice."""
 
     async def add(address: Address) -> None:
         async with connect(address, token, SystemClock()) as forge:

@@ -33,13 +33,13 @@ class DoctorWarning(NamedTuple):
 def dropped_files(company: Company) -> Iterator[DoctorWarning]:
     """Yield each command and tool server whose files do not stay in one folder."""
     specs = company.workspaces
-    of_models = {
+    model_repos = {
         spec.repo for handle, spec in specs.items() if is_agent_or_program(company, handle)
     }
     for seat in company.agents():
         handler = company.handler_of(seat)
         spec = specs.get(seat.handle)
-        if spec and handler and handler.command and _shares_checkouts(spec, of_models):
+        if spec and handler and handler.command and _shares_checkouts(spec, model_repos):
             where = f"a checkout of {spec.repo} for each conversation, with files of its own"
             yield DoctorWarning(
                 f"files of {seat.handle}", f"its command runs in {where}", _FIX_COMMAND
@@ -50,13 +50,13 @@ def dropped_files(company: Company) -> Iterator[DoctorWarning]:
                 yield DoctorWarning(f"files of {server.name} for {seat.handle}", why, _FIX_SERVER)
 
 
-def _shares_checkouts(spec: WorkspaceSpec, of_models: set[str]) -> bool:
+def _shares_checkouts(spec: WorkspaceSpec, model_repos: set[str]) -> bool:
     """Whether a command seat gets a checkout for each conversation of a models' repository.
 
     It has probably inherited that by mistake. A repository on which no model works (one not in
-    `of_models`) was meant for commands.
+    `model_repos`) was meant for commands.
     """
-    return bool(spec.repo) and spec.repo in of_models and spec.per != "seat"
+    return bool(spec.repo) and spec.repo in model_repos and spec.per != "seat"
 
 
 def split_in_a_fleet(company: Company) -> Iterator[DoctorWarning]:

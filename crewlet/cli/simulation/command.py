@@ -69,7 +69,7 @@ SHRUNK: Final = 3
 """How many failed seeds are reduced to the fewest faults that still fail. Each takes up to a
 minute."""
 
-MUST_MEET: Final = 10_000
+COVERAGE_MIN_SEEDS: Final = 10_000
 """From this many seeds on, a campaign fails if a rare event hardly occurred."""
 
 _RANGE: Final = re.compile(r"(\d+)\.\.(\d+)")
@@ -85,10 +85,10 @@ class SeedRange(click.ParamType):  # type: ignore[type-arg] # generic in newer c
     ) -> range:
         if isinstance(value, range):
             return value
-        found = _RANGE.fullmatch(str(value))
-        if found is None or int(found[1]) > int(found[2]):
+        match = _RANGE.fullmatch(str(value))
+        if match is None or int(match[1]) > int(match[2]):
             self.fail(f"{value!r} is not a seed range: write A..B, for example 1..500", param, ctx)
-        return range(int(found[1]), int(found[2]) + 1)
+        return range(int(match[1]), int(match[2]) + 1)
 
 
 class Minutes(click.FloatRange):
@@ -224,12 +224,12 @@ def simulate(
     with simulated.stoppable() as stop:
         tasks = [Task(one, profile, minutes * 60.0) for one in wanted]  # type: ignore[arg-type]
         summary, broken = _play(tasks, jobs, stop)
-        found = _shrink(broken, tasks, stop) if shrink else {}
+        shrunk = _shrink(broken, tasks, stop) if shrink else {}
         if trace is not None and not stop.asked:
             first = broken[0].seed if broken else tasks[-1].seed
             with trace.open("wb") as file:
                 play(_task(tasks, first), trace=file)
-    _show(summary, broken, found, tasks, out)
+    _show(summary, broken, shrunk, tasks, out)
     if summary.violations:
         return FAILED
     return _passed_code(summary, stop)
@@ -249,8 +249,8 @@ def _company(file: Path, seeds: range, minutes: float, inputs: dict[str, Any], o
     minutes = minutes if _is_given("minutes") else COMPANY_MINUTES
     with simulated.stoppable() as stop:
         with _progress(len(seeds), "seeds") as step:
-            given = simulate_company.Inputs(**inputs)
-            report = simulate_company.play(file, seeds, minutes, given, stop, step)
+            typed_inputs = simulate_company.Inputs(**inputs)
+            report = simulate_company.play(file, seeds, minutes, typed_inputs, stop, step)
         simulate_company.show(report, out)
     return FAILED if report.problems else INTERRUPTED if report.seeds < len(seeds) else OK
 
@@ -276,7 +276,7 @@ def _passed_code(summary: Summary, stop: simulated.Stop) -> int:
     if stop.asked:
         click.echo(f"crewlet: stopped after {simulated.counted(summary.seeds, 'seed')}", err=True)
         return INTERRUPTED
-    return FAILED if summary.unseen and summary.seeds >= MUST_MEET else OK
+    return FAILED if summary.unseen and summary.seeds >= COVERAGE_MIN_SEEDS else OK
 
 
 def _task(tasks: list[Task], seed: int) -> Task:
@@ -304,13 +304,13 @@ def _shrink(
     """Shrink the first failed seeds. Return the smallest failing decisions by seed."""
     from crewlet.testing.simulated.campaign import smallest
 
-    found: dict[int, simulated.Decisions] = {}
+    shrunk: dict[int, simulated.Decisions] = {}
     for outcome in broken[:SHRUNK]:
         task = _task(tasks, outcome.seed)
         with _progress(None, f"decisions of seed {outcome.seed} are left") as step:
             small = smallest(outcome, task, stopped=stop, progress=partial(_show_remaining, step))
-        found[outcome.seed] = small.decisions
-    return found
+        shrunk[outcome.seed] = small.decisions
+    return shrunk
 
 
 def _show_remaining(step: Callable[..., None], decisions: int) -> None:
@@ -344,15 +344,15 @@ def _progress(total: int | None, text: str) -> Iterator[Callable[..., None]]:
 def _show(
     summary: Summary,
     broken: list[Outcome],
-    found: dict[int, simulated.Decisions],
+    shrunk: dict[int, simulated.Decisions],
     tasks: list[Task],
     out: Output,
 ) -> None:
-    """Print the failures and the totals. `found` has the result of `_shrink`."""
+    """Print the failures and the totals. `shrunk` has the result of `_shrink`."""
     from actors.simulation.history import format_record
 
     if out.format != "table":
-        out.one(encode(simulated.row(summary, found, tasks[0])))
+        out.one(encode(simulated.row(summary, shrunk, tasks[0])))
         return
     for index, outcome in enumerate(broken):
         task = _task(tasks, outcome.seed)
@@ -362,7 +362,7 @@ def _show(
             )
         for one in (one for one in summary.violations if one.seed == outcome.seed):
             sink.write_text(simulated.sentence(one) + "\n")
-        if outcome.seed in found:
-            sink.write_text(simulated.fewest(found[outcome.seed], _task(tasks, outcome.seed)))
+        if outcome.seed in shrunk:
+            sink.write_text(simulated.fewest(shrunk[outcome.seed], _task(tasks, outcome.seed)))
         sink.write_text(f"  again: {simulated.again(task)}\n")
     sink.write_text(simulated.totals(summary))

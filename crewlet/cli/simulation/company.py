@@ -20,7 +20,7 @@ from crewlet.testing.company_simulation import CompanyReport, simulate_company
 from crewlet.testing.simulated.workload import TEXTS
 
 SEATS: Final = columns_of("handle runs tasks succeeded failed waiting dead reason", free="reason")
-SHOWN: Final = 20
+MAX_PROBLEMS_SHOWN: Final = 20
 
 
 class Inputs(Struct, frozen=True):
@@ -75,7 +75,7 @@ def show(report: CompanyReport, out: Output) -> None:
         kept.append(f"none of the scripted model's {counted(report.writes, 'write')} was repeated")
     if report.compared:
         kept.append(f"{counted(report.compared, 'task')} ended as without faults")
-    problems = report.problems[:SHOWN]
+    problems = report.problems[:MAX_PROBLEMS_SHOWN]
     if hidden := len(report.problems) - len(problems):
         problems.append(f"and {hidden} more; `-o json` has all")
     click.echo("\n".join(map(visible, problems or kept)))

@@ -113,13 +113,13 @@ def send(
     if conversation and not (automerge or outsider or delay_s):
         chat = f"chat:{conversation.removeprefix('chat:')}"  # as the node names it
         automerge = wants_to_keep(data, chat, handle, comment=text)
-    given = {
+    options = {
         "delay_s": delay_s,
         "expires_s": expires_s,
         "outsider": outsider,
         "automerge": automerge,
     }
-    args |= {name: value for name, value in given.items() if value}
+    args |= {name: value for name, value in options.items() if value}
     for row in ask(data, "send", args):
         if wait or timeout_s is not None:
             TaskWait(handle, json.loads(row), data, timeout_s, delay_s or 0).finish(out)

@@ -390,12 +390,12 @@ def progress(text: str, turn: str, data: Path, out: Output) -> None:
 def advice_for(id: str, data: Path) -> str:
     """Say what to do if this is the id of a task of any seat; else return ''."""
     with suppress(Failed):  # it must not replace the error that it adds to
-        if found := list(_tasks_named(id, data)):
+        if tasks := list(_tasks_named(id, data)):
             ways = [
                 f"that of {handle} has ended"
                 if state in ENDED
                 else f"`crewlet task cancel {handle} {argument(id)}` cancels it"
-                for handle, state in found
+                for handle, state in tasks
             ]
             return f"{id!r} is the id of a task, not of a turn: {'; '.join(ways)}"
     return ""

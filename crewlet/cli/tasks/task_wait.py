@@ -50,7 +50,7 @@ class TaskWait:
         self._timeout_s = timeout_s
         self._limit_s = timeout_s or delay_s + TIMEOUT_S
         self._is_due_later = delay_s > self._limit_s
-        self._told = set[bytes]()  # the rows of progress that were reported
+        self._reported = set[bytes]()  # the rows of progress that were reported
         self._draft = DraftPrinter()
 
     def finish(self, out: Output) -> None:
@@ -60,7 +60,7 @@ class TaskWait:
         for result in self.follow(out):
             if result is not None:
                 self.print(result, out)
-            elif self._told:  # a task without any progress has asked no one
+            elif self._reported:  # a task without any progress has asked no one
                 requests.read()
                 requests.show()
 
@@ -92,8 +92,8 @@ class TaskWait:
                             break
                         yield progress
                         return
-                    if row and row not in self._told:
-                        self._told.add(row)
+                    if row and row not in self._reported:
+                        self._reported.add(row)
                         deadline = progress.get("deadline", deadline)
                         if deadline and self._timeout_s is None:
                             until = time.monotonic() + seconds_until(deadline) + TIMEOUT_S
@@ -116,10 +116,10 @@ class TaskWait:
         if shows_words:
             request |= {"handle": self._handle, "after": self._draft.cursor}
         for row in _with_ticks(ask(self._data, verb, request, follow=True)):
-            found = json.loads(row) if row else {}
-            if found and "cursor" in found:
-                self._draft.add(found)
-            elif found is not None:
+            piece = json.loads(row) if row else {}
+            if piece and "cursor" in piece:
+                self._draft.add(piece)
+            elif piece is not None:
                 yield row
 
     def _report(self, progress: Row) -> None:

@@ -47,32 +47,32 @@ class TerminalChat:
         self._last_result: Row = {}
         self._question: Request | None = None
         """What the next line answers."""
-        self._ahead = deque[bytes]()
+        self._typed_ahead = deque[bytes]()
         """Lines that were entered before their prompt. They wait for the pending answers."""
         self._is_at_prompt = False
 
     def run(self) -> None:
         """Return at Ctrl-D. Raises Failed if a message cannot be sent."""
         while True:
-            self._look()
-            if task := next(filter(self._goes_on, self._tasks.values()), None):
+            self._refresh_requests()
+            if task := next(filter(self._can_proceed, self._tasks.values()), None):
                 self._follow(task)
             # Lines typed ahead are sent once no answer is pending, or at once after Ctrl-D.
-            elif self._ahead and (not self._tasks or END in self._ahead):
-                if (line := self._ahead.popleft()) == END:
+            elif self._typed_ahead and (not self._tasks or END in self._typed_ahead):
+                if (line := self._typed_ahead.popleft()) == END:
                     return
                 self._send(line)
             elif (typed := self._read_at_prompt()) == END:
                 self._leave_prompt()
-                self._ahead.append(END)
+                self._typed_ahead.append(END)
             elif typed and _text_of(typed):
                 self._take(typed)
 
-    def _look(self) -> None:
+    def _refresh_requests(self) -> None:
         """Read the open requests and print the new ones.
 
-        Lines that were typed before a new request appeared are set aside in `_ahead`, so that none
-        of them is taken for the answer to a question that the person had not seen.
+        Lines that were typed before a new request appeared are set aside in `_typed_ahead`, so that
+        none of them is taken for the answer to a question that the person had not seen.
         """
         requests = self._requests
         requests.read()
@@ -80,8 +80,8 @@ class TerminalChat:
         is_same = (question and identity(question)) == (self._question and identity(self._question))
         if requests.new() or not is_same:
             self._leave_prompt()
-            while END not in self._ahead and (line := _read_line(0)) is not None:
-                self._ahead.append(line)
+            while END not in self._typed_ahead and (line := _read_line(0)) is not None:
+                self._typed_ahead.append(line)
         requests.show()
         self._question = question
         for row in requests.rows:  # a reopened chat learns here what it waits for
@@ -95,7 +95,7 @@ class TerminalChat:
         task = self._tasks[sent["event_id"]] = TaskWait(self._handle, sent, self._data)
         return task
 
-    def _goes_on(self, task: TaskWait) -> bool:
+    def _can_proceed(self, task: TaskWait) -> bool:
         """Whether the task can proceed, because no open request holds it up."""
         return not any(task.event_id in row["tasks"] for row in self._requests.rows)
 
@@ -107,8 +107,8 @@ class TerminalChat:
                 if result is not None:
                     self._print(task, result)
                     break
-                self._look()
-                if not self._goes_on(task):
+                self._refresh_requests()
+                if not self._can_proceed(task):
                     return
         except Failed as failure:
             click.echo(f"crewlet: {failure}", err=True)
@@ -127,8 +127,8 @@ class TerminalChat:
         if self._question is not None:
             self._answer(self._question, _text_of(line))
             return
-        while self._ahead:  # messages keep their order
-            self._send(self._ahead.popleft())
+        while self._typed_ahead:  # messages keep their order
+            self._send(self._typed_ahead.popleft())
         self._send(line)
 
     def _send(self, line: bytes) -> None:

@@ -161,14 +161,14 @@ def diff(key: str, parts: bool, data: Path, out: Output) -> None:
     code is 4 if the diff is beyond its limit."""
     is_terminal = sys.stdout.isatty()
     row = read_diff(data, key, binary=not is_terminal, parts=parts)
-    found = json.loads(row)
+    changes = json.loads(row)
     if out.format != "table":
         out.one(row)
     elif is_terminal:
-        sink.write_text(for_terminal(found))
+        sink.write_text(for_terminal(changes))
     else:
-        sink.write(_patch(found))
-    if cut := what_is_cut(found):
+        sink.write(_patch(changes))
+    if cut := what_is_cut(changes):
         raise Failed(cut, PARTIAL)
 
 

@@ -269,10 +269,10 @@ def comment(call: StateCall, out: Output, text: str | None, file: str | None, **
 
     A TEXT of `-` is read from standard input."""
     parts = [_text(text, file), *attached(call, args.pop("attach", ()), args["key"])]
-    said = {**given(args), "text": "\n\n".join(filter(None, parts))}
+    request = {**given(args), "text": "\n\n".join(filter(None, parts))}
     if not args["automerge"]:
-        said |= _kept(call, args["key"], "" if args["answers"] else said["text"])
-    reply = call("work.comment", said)
+        request |= _kept(call, args["key"], "" if args["answers"] else request["text"])
+    reply = call("work.comment", request)
     if "note" in reply:
         note(visible(reply["note"]))
     out.written(reply, COMMENTED)

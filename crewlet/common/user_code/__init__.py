@@ -41,11 +41,11 @@ def load(
         module = _module(module_name, path, None if folder is None else folder.resolve())
     except (Exception, SystemExit) as error:
         raise ConfigError(f"{key}: {target!r} cannot be imported: {_cause(error)}") from error
-    found = _attribute(module, path)
-    if found is _ABSENT:
+    function = _attribute(module, path)
+    if function is _ABSENT:
         where = getattr(module, "__file__", None) or "a module without a file"
         raise ConfigError(f"{key}: {target!r}: {module_name} has no {path!r} (looked in {where})")
-    return checked(found, target, key=key, given=given)
+    return checked(function, target, key=key, given=given)
 
 
 def _cause(error: BaseException) -> str:
@@ -99,16 +99,16 @@ def _module(name: str, path: str, folder: Path | None) -> ModuleType:
 
 def _is_hidden(top: str, folder: Path) -> bool:
     """Whether the folder has a module of this name, but `import` would find another one."""
-    own = PathFinder.find_spec(top, [str(folder)])
-    if own is None:
+    in_folder = PathFinder.find_spec(top, [str(folder)])
+    if in_folder is None:
         return False
-    first = importlib.util.find_spec(top)
+    imported = importlib.util.find_spec(top)
     # A spec without an `origin` is a folder without `__init__.py`.
-    if first is None or first.origin is None:
-        return first is not None and own.origin is not None
-    if own.origin is None:  # a plain folder counts only if it has Python files
+    if imported is None or imported.origin is None:
+        return imported is not None and in_folder.origin is not None
+    if in_folder.origin is None:  # a plain folder counts only if it has Python files
         return any((folder / top).glob("*.py"))
-    return Path(first.origin).resolve() != Path(own.origin).resolve()
+    return Path(imported.origin).resolve() != Path(in_folder.origin).resolve()
 
 
 def _package_for(folder: Path) -> str:
@@ -121,10 +121,10 @@ def _package_for(folder: Path) -> str:
     return name
 
 
-def _attribute(found: object, path: str) -> object:
+def _attribute(value: object, path: str) -> object:
     for name in path.split("."):
-        found = getattr(found, name, _ABSENT)
-    return found
+        value = getattr(value, name, _ABSENT)
+    return value
 
 
 def is_async(function: Callable[..., Any]) -> bool:

@@ -21,10 +21,10 @@ from typing import Any, Final
 
 import structlog
 
-CANCEL_S: Final = 1.0
+CANCEL_TIMEOUT_S: Final = 1.0
 """How long the tasks that a call has left get to handle their cancellation."""
 
-BUSY_S: Final = 60.0
+BUSY_TIMEOUT_S: Final = 60.0
 """How long a call waits for a loop that another runs. That one may be waiting for this call."""
 
 MAX_IDLE: Final = 64
@@ -90,7 +90,7 @@ class _Loop:
 
         A function may have stored this loop, and run it while it is lent to another function.
         """
-        if not self._running.acquire(timeout=BUSY_S):
+        if not self._running.acquire(timeout=BUSY_TIMEOUT_S):
             raise RuntimeError("another handler runs this loop: store one from new_event_loop()")
         try:
             return type(self.loop).run_until_complete(self.loop, future)
@@ -238,7 +238,7 @@ def _warn_of_unfinished(loop: asyncio.AbstractEventLoop) -> None:
 
 def _cancel_all(loop: asyncio.AbstractEventLoop) -> None:
     """Leave nothing that would run in a later call. Raises TimeoutError if a task does not end."""
-    deadline = loop.time() + CANCEL_S
+    deadline = loop.time() + CANCEL_TIMEOUT_S
     while True:
         tasks = asyncio.all_tasks(loop)
         timers = getattr(loop, "_scheduled", ())  # asyncio has no public list of them

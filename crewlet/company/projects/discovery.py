@@ -43,8 +43,8 @@ class Project(Struct, frozen=True):
 def projects_in(files: Files) -> list[Project]:
     """Return the projects: outer ones first, and those of one folder in the order of ECOSYSTEMS."""
     paths = [path for path in files if not any(map(_NO_PROJECT.fullmatch, path.split("/")[:-1]))]
-    found = [one for ecosystem in ECOSYSTEMS for one in _projects(ecosystem, files, paths)]
-    return sorted(found, key=lambda project: project.folder.path)
+    projects = [one for ecosystem in ECOSYSTEMS for one in _projects(ecosystem, files, paths)]
+    return sorted(projects, key=lambda project: project.folder.path)
 
 
 def _projects(ecosystem: Ecosystem, files: Files, paths: Sequence[str]) -> Iterator[Project]:

@@ -17,8 +17,8 @@ _LINT_SCRIPT: Final = re.compile(
     r"type[:-]?check|(check|test|lint)[:-](types?|lint)|(lint|types)[:-](check|ci)|(es)?lint|tsc"
 )
 """The name of a script that checks types or style, such as `typecheck` or `lint`."""
-_OF_GO: Final = ("storage.googleapis.com",)
-_OF_GRADLE: Final = ("github.com", "release-assets.githubusercontent.com")
+_GO_HOSTS: Final = ("storage.googleapis.com",)
+_GRADLE_HOSTS: Final = ("github.com", "release-assets.githubusercontent.com")
 _GRADLEW: Final = "./gradlew --no-daemon"
 _BUNDLE: Final = "bundle config set --local path vendor/bundle && bundle install"
 
@@ -169,7 +169,7 @@ ECOSYSTEMS: Final = (
     Ecosystem(
         name="Go",
         manifests=("go.mod",),
-        tools=(Tool("go.mod", "go", "go mod download", "go test ./...", hosts=_OF_GO),),
+        tools=(Tool("go.mod", "go", "go mod download", "go test ./...", hosts=_GO_HOSTS),),
         runner=r"\bgo +test|gotestsum|ginkgo",
         workspace=None,
         tests=("*_test.go",),
@@ -179,7 +179,7 @@ ECOSYSTEMS: Final = (
         manifests=("pom.xml", "gradlew", "build.gradle*"),
         tools=(
             Tool("pom.xml", "mvn java", "mvn -B -q test-compile", "mvn -B test"),
-            Tool("gradlew", "java", f"{_GRADLEW} help", f"{_GRADLEW} test", hosts=_OF_GRADLE),
+            Tool("gradlew", "java", f"{_GRADLEW} help", f"{_GRADLEW} test", hosts=_GRADLE_HOSTS),
             Tool("build.gradle*", "gradle java", "", "gradle --no-daemon test"),
         ),
         runner=r"\b(mvn|gradle)w? .*\b(test|verify|check)",

@@ -22,8 +22,10 @@ class Folder:
         self._names = sorted(name for name in paths if "/" not in name)
 
     def find(self, *patterns: str) -> list[str]:
-        """Return the files that match, pattern by pattern. Only one with `/` looks in
-        subfolders."""
+        """Return the files that match, pattern by pattern.
+
+        Only a pattern that contains `/` looks in subfolders.
+        """
         return [
             name
             for pattern in patterns
@@ -46,12 +48,12 @@ class Folder:
 
     def table(self, name: str, *keys: str) -> Mapping[str, Any]:
         """Return a table within a TOML or JSON file. It is empty if missing or unreadable."""
-        found = None
+        value = None
         with suppress(ValueError, RecursionError):
-            found = self._parse(name)
+            value = self._parse(name)
         for key in keys:
-            found = found.get(key) if isinstance(found, dict) else None
-        return found if isinstance(found, dict) else {}
+            value = value.get(key) if isinstance(value, dict) else None
+        return value if isinstance(value, dict) else {}
 
     def error_in(self, name: str) -> str:
         """Return why a file cannot be read, or ''."""

@@ -47,11 +47,11 @@ class NamedMirror(Struct, frozen=True):
 def mirrors_in(folders: Iterable[Folder]) -> tuple[NamedMirror, ...]:
     """Return up to MAX_MIRRORS distinct mirrors. The public registries are left out."""
     public = Hosts([REGISTRIES])
-    found: dict[str, NamedMirror] = {}
+    by_entry: dict[str, NamedMirror] = {}
     for one in (one for folder in folders for one in _named_in(folder)):
         if is_host(one.host) and not public.lists(one.host, one.port):
-            found.setdefault(one.entry, one)
-    return tuple(found.values())[:MAX_MIRRORS]
+            by_entry.setdefault(one.entry, one)
+    return tuple(by_entry.values())[:MAX_MIRRORS]
 
 
 def _named_in(folder: Folder) -> Iterator[NamedMirror]:

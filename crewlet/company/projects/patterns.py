@@ -27,21 +27,21 @@ _WITH_PREFIX: Final = ("py", "c", "cc", "cpp", "rb", "lua", "sh")
 def patterns_of(paths: Collection[str], usual: Iterable[str] = ()) -> list[str]:
     """Return the test folders, the `usual` patterns, and patterns for the other test files."""
     folders = _folders(paths)
-    found = list(dict.fromkeys(usual))
+    file_patterns = list(dict.fromkeys(usual))
     suites = []
     is_django = any(path.rpartition("/")[2] == "manage.py" for path in paths)
     for path in paths:
         *parents, name = path.split("/")
-        if folders.intersection(parents) or any(fnmatchcase(name, one) for one in found):
+        if folders.intersection(parents) or any(fnmatchcase(name, one) for one in file_patterns):
             continue
         # `test.js` counts only at the top. Deeper, it is often a library's test helper for users.
         if not parents and re.match(r"tests?\.", name) and _CODE.fullmatch(name):
             suites.append(f"/{name}")
         elif name == "tests.rs" or (is_django and name == "tests.py"):
-            found.append(name)
+            file_patterns.append(name)
         elif pattern := _pattern_for(name):
-            found.append(pattern)
-    return [*dict.fromkeys((*sorted(folders), *suites, *found))]
+            file_patterns.append(pattern)
+    return [*dict.fromkeys((*sorted(folders), *suites, *file_patterns))]
 
 
 def _folders(paths: Iterable[str]) -> set[str]:
@@ -50,15 +50,15 @@ def _folders(paths: Iterable[str]) -> set[str]:
     Two kinds do not count: a `spec` folder without code, and a nested Python package without test
     files, like `django/test`.
     """
-    found = set()
+    names = set()
     for path in paths:
         *parents, name = path.split("/")
         folder = next(filter(FOLDER.fullmatch, parents), "")
         if not folder or (folder == "spec" and not _CODE.fullmatch(name)):
             continue
         if folder == parents[0] or not name.endswith(".py") or _pattern_for(name):
-            found.add(folder)
-    return found
+            names.add(folder)
+    return names
 
 
 def _pattern_for(name: str) -> str:

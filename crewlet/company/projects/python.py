@@ -7,7 +7,7 @@ from typing import Final
 
 from crewlet.company.projects.folder import Folder
 
-_FOR_TESTS: Final = ("test", "tests", "testing", "dev")
+_TEST_GROUP_NAMES: Final = ("test", "tests", "testing", "dev")
 """Usual names of the dependency group or extra with the test packages, best first."""
 _REQUIREMENTS: Final = re.compile(
     r"((dev|tests?)[-_/])?requirements([-_/.](base|dev|tests?|testing))?\.txt"
@@ -20,9 +20,9 @@ _NEEDS_PYTEST: Final = re.compile(
     r"(?m)py\.?test|^(async )?def test|^class Test\w*(\(\)|\(object\))?:"
 )
 """Source that mentions pytest, or has a test function or class that unittest would not run."""
-_NAME_A_RUNNER: Final = ("tox.ini", "noxfile.py", "setup.py", "*akefile", "*.sh", ".github/*.y*ml")
+_RUNNER_FILES: Final = ("tox.ini", "noxfile.py", "setup.py", "*akefile", "*.sh", ".github/*.y*ml")
 """Files that may say which test runner the project uses."""
-_MAX_READ: Final = 50
+_MAX_FILES_READ: Final = 50
 _MAY_RUN_TESTS: Final = re.compile(r"(?im)test|nose|include-group|^ *--?[re]|\w\[")
 """A test runner in a list of packages, or a reference to another list."""
 
@@ -50,7 +50,7 @@ def pip_optional(folder: Folder) -> Iterator[str]:
     lists = {f"-r {name}": folder.text(name) for name in _requirements(folder) if "dev" in name}
     groups = folder.table("pyproject.toml", "dependency-groups")
     extras = folder.table("pyproject.toml", "project", "optional-dependencies")
-    if _for_tests(groups) == "dev":
+    if _test_group_name(groups) == "dev":
         lists["--group dev"] = str(groups["dev"])
     if _extra(folder) == "dev" and "dev" in extras:
         lists["[dev]"] = str(extras["dev"])
@@ -119,9 +119,13 @@ def _unittest(folder: Folder) -> str:
     """
     tests = list(filter(_TEST_FILE.fullmatch, folder.paths))
     test_dirs = set(map(posixpath.dirname, tests))
-    if len(test_dirs) != 1 or len(tests) > _MAX_READ or not all(map(_DISCOVERED.fullmatch, tests)):
+    if (
+        len(test_dirs) != 1
+        or len(tests) > _MAX_FILES_READ
+        or not all(map(_DISCOVERED.fullmatch, tests))
+    ):
         return ""
-    settings = folder.text(*folder.find(*_NAME_A_RUNNER)[:_MAX_READ]) + _packages(folder)
+    settings = folder.text(*folder.find(*_RUNNER_FILES)[:_MAX_FILES_READ]) + _packages(folder)
     if "pytest" in settings or folder.find("pytest.ini", "*/conftest.py"):
         return ""
     if any(
@@ -152,7 +156,7 @@ def _requirements(folder: Folder) -> list[str]:
 
 def _groups(folder: Folder) -> list[str]:
     """Return the option that installs the dependency group for tests, if there is such a group."""
-    name = _for_tests(folder.table("pyproject.toml", "dependency-groups"))
+    name = _test_group_name(folder.table("pyproject.toml", "dependency-groups"))
     return [f"--group {name}"] if name else []
 
 
@@ -162,10 +166,10 @@ def _extra(folder: Folder) -> str:
     setuptools_extras = dict.fromkeys(
         re.findall(r"""(?m)(?:^|["'])(\w+)(?: *=|["']:)""", extras_require)
     )
-    return _for_tests(
+    return _test_group_name(
         {**setuptools_extras, **folder.table("pyproject.toml", "project", "optional-dependencies")}
     )
 
 
-def _for_tests(lists: Mapping[str, object]) -> str:
-    return next((name for name in _FOR_TESTS if name in lists), "")
+def _test_group_name(lists: Mapping[str, object]) -> str:
+    return next((name for name in _TEST_GROUP_NAMES if name in lists), "")

@@ -70,15 +70,15 @@ def lines_run(command: str, start: Folder, folders: Sequence[Folder]) -> list[tu
     run in one of them instead, as `make -C web test` does.
     """
     pending = [(start, command)]
-    found: list[tuple[Folder, str]] = []
-    while pending and len(found) < MAX_LINES:
+    lines: list[tuple[Folder, str]] = []
+    while pending and len(lines) < MAX_LINES:
         outer, line = pending.pop()
         words = re.findall(r"[\w./:*@-]+", line[:_LINE_CHARS])
         for folder in _folders_of(words, outer, folders):
-            if (folder, line) not in found:
-                found.append((folder, line))
+            if (folder, line) not in lines:
+                lines.append((folder, line))
                 pending += ((folder, _RUNS_NOTHING.sub("", one)) for one in _called(words, folder))
-    return found
+    return lines
 
 
 def _folders_of(words: Sequence[str], folder: Folder, folders: Sequence[Folder]) -> list[Folder]:

@@ -176,15 +176,15 @@ def _url_section(company: SectionValues, vendor: str) -> tuple[SectionValues, st
     """The section and the key that give a vendor's URL."""
     if (urls := company.block("api_urls")).has(vendor):
         return urls, vendor
-    own = company.block("integrations").block(vendor)
-    return (own, "url") if own.has("url") else None
+    integration = company.block("integrations").block(vendor)
+    return (integration, "url") if integration.has("url") else None
 
 
 def _urls(company: SectionValues, report: Report) -> dict[str, str]:
     urls = {}
     for vendor in ACCOUNTS:
-        if (found := _url_section(company, vendor)) is not None:
-            section, key = found
+        if (source := _url_section(company, vendor)) is not None:
+            section, key = source
             urls[vendor] = url = section.line(key).rstrip("/")
             if url and key == vendor and (fault := url_fault(url, API_URLS[vendor].example)):
                 report.add(*section.at(key), f"the value {fault}")

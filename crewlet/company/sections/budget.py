@@ -93,14 +93,14 @@ def _limits(record: SectionValues, report: Report) -> tuple[Limit, ...]:
         if not section.line(period):
             continue
         parts = [_limit(period, part) for part in section.line(period).split(" and ")]
-        found = [limit for limit in parts if limit is not None]
-        if len({limit.measure for limit in found}) != len(parts):
+        valid = [limit for limit in parts if limit is not None]
+        if len({limit.measure for limit in valid}) != len(parts):
             report.add(*section.at(period), f"{section.written(period)} is not a limit; {_FORMS}")
-        elif not all(limit.ceiling for limit in found):
+        elif not all(limit.ceiling for limit in valid):
             stop = "to stop a seat, use `crewlet seat pause`"
             report.add(*section.at(period), f"a limit must be above 0; {stop}")
         else:
-            limits += found
+            limits += valid
             for number, _, _ in _AMOUNT.findall(section.line(period)):
                 if doubt := thousands_doubt(number):
                     report.warn(*section.at(period), doubt)

@@ -68,12 +68,12 @@ def api_url_for(repo: str, api_url: str, other_repos: Iterable[str]) -> str:
     The entry holds for the whole company, and would get the token of each of its repositories.
     """
     api = urlsplit(api_url)
-    own = urlsplit(repo).hostname
-    if own in _GITHUB_HOSTS and api.path.endswith("/api/v3"):  # of an Enterprise Server
+    repo_host = urlsplit(repo).hostname
+    if repo_host in _GITHUB_HOSTS and api.path.endswith("/api/v3"):  # of an Enterprise Server
         return ""
-    others = {urlsplit(one).hostname for one in other_repos} - {own, None}
-    is_of_another = any(api.hostname in (host, f"api.{host}") for host in others)
-    return "" if is_of_another else api_url
+    other_hosts = {urlsplit(one).hostname for one in other_repos} - {repo_host, None}
+    is_for_other_host = any(api.hostname in (host, f"api.{host}") for host in other_hosts)
+    return "" if is_for_other_host else api_url
 
 
 def _api_of_github(site: str, host: str) -> str:

@@ -74,10 +74,10 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
     command = handler.lines("command")
     stated = [kind for kind in KINDS if handler.has(kind)]
     if len(stated) != 1:
-        found = " and ".join(f"`{kind}`" for kind in stated) or "none"
+        stated_text = " and ".join(f"`{kind}`" for kind in stated) or "none"
         kinds = ", ".join(f"`{kind}`" for kind in KINDS[:-1]) + f" and `{KINDS[-1]}`"
         report.add(
-            handler.location, handler.path, f"exactly one of {kinds} is needed; found {found}"
+            handler.location, handler.path, f"exactly one of {kinds} is needed; found {stated_text}"
         )
     elif python and _PYTHON.fullmatch(python) is None:
         report.add(
@@ -89,7 +89,7 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
     endpoint = handler.record("openai")
     agent = handler.record("agent")
     for name in () if handler.has("program") else filter(handler.has, PROGRAM):
-        report.add(*handler.at(name), f"`{name}` belongs to `program`{_where(handler, name)}")
+        report.add(*handler.at(name), f"`{name}` belongs to `program`{_indent_hint(handler, name)}")
     detached = handler.has("program") and handler.flag("detach", default=True)
     if not detached and handler.number("timeout_s", 0) > TURN_TIMEOUT_S:
         problem = (
@@ -104,7 +104,7 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
     )
 
 
-def _where(handler: SectionValues, name: str) -> str:
+def _indent_hint(handler: SectionValues, name: str) -> str:
     """Name the section in which a misplaced key is valid, as the end of a message."""
     for kind, keys in (("openai", OPENAI), ("agent", AGENT)):
         if handler.has(kind) and name in keys:

@@ -55,7 +55,7 @@ class SlackSocketIntegration(Integration, frozen=True, kw_only=True):
 
     def app_tokens(self) -> list[Secret]:
         """Return the token of each app."""
-        return [Secret(token) for token in _listed(self.app_token)]
+        return [Secret(token) for token in _split_secrets(self.app_token)]
 
 
 class MattermostIntegration(Struct, frozen=True, kw_only=True):
@@ -71,7 +71,7 @@ class MattermostIntegration(Struct, frozen=True, kw_only=True):
 
     def access_tokens(self) -> list[Secret]:
         """Return the token of each listening account."""
-        return [Secret(token) for token in _listed(self.access_token)]
+        return [Secret(token) for token in _split_secrets(self.access_token)]
 
 
 class GenericIntegration(Struct, frozen=True, kw_only=True):
@@ -104,8 +104,8 @@ class Integrations(Struct, frozen=True, kw_only=True):
             return self.generic.get(vendor.removeprefix(PREFIX))
         if vendor == "generic" or vendor not in self.__struct_fields__:
             return None
-        found: Connection | None = getattr(self, vendor)
-        return found
+        integration: Connection | None = getattr(self, vendor)
+        return integration
 
     def names(self) -> list[str]:
         """Return the names of the configured vendors and generic sources, as `of` takes them."""
@@ -123,29 +123,31 @@ class Integrations(Struct, frozen=True, kw_only=True):
 
     def extra_secrets(self, vendor: str) -> list[str]:
         """Return the secrets that verify a vendor's webhooks beside its `secret`."""
-        found = self.of(vendor)
-        if found is None or isinstance(found, MattermostIntegration):
+        integration = self.of(vendor)
+        if integration is None or isinstance(integration, MattermostIntegration):
             return []
-        return _listed(found.extra_secrets)
+        return _split_secrets(integration.extra_secrets)
 
     def secrets(self) -> list[str]:
         """Return all secrets, so that they can be withheld from handlers.
 
         Each entry of a list is also returned alone, because the file may join several variables.
         """
-        found = secrets_in(self)
+        texts = secrets_in(self)
         for vendor in (*self.__struct_fields__, *(PREFIX + name for name in self.generic)):
-            found += self.extra_secrets(vendor)
+            texts += self.extra_secrets(vendor)
         if self.slack is not None:
-            found += _listed(self.slack.secret)
+            texts += _split_secrets(self.slack.secret)
         if isinstance(self.slack, SlackSocketIntegration):
-            found += _listed(self.slack.app_token)
+            texts += _split_secrets(self.slack.app_token)
         if self.mattermost is not None:
-            found += _listed(self.mattermost.secret) + _listed(self.mattermost.access_token)
-        return list(dict.fromkeys(filter(None, found)))
+            texts += _split_secrets(self.mattermost.secret) + _split_secrets(
+                self.mattermost.access_token
+            )
+        return list(dict.fromkeys(filter(None, texts)))
 
 
-def _listed(secrets: Secret | None) -> list[str]:
+def _split_secrets(secrets: Secret | None) -> list[str]:
     """Return the distinct entries of a comma-separated list of secrets."""
     parts = secrets.reveal().split(",") if secrets else ()
     return list(dict.fromkeys(filter(None, (part.strip() for part in parts))))
@@ -318,18 +320,22 @@ _SINGLE: Final = ("event", "sender", "conversation", "delivery")
 def read_integrations(record: SectionValues, report: Report) -> Integrations:
     """Read `integrations` and add its problems to the report."""
     integrations = record.block("integrations")
-    found = {vendor: integrations.record(vendor) for vendor in VENDORS}
+    blocks = {vendor: integrations.record(vendor) for vendor in VENDORS}
     connected: dict[str, Any] = {
         vendor: each.onto(Integration(secret=secret))
-        for vendor, each in found.items()
+        for vendor, each in blocks.items()
         if each and (secret := each.secret("secret"))
     }
     for vendor in POLLED:
-        if (keys := found[vendor]) and (polled := _polled(keys, report)):
+        if (keys := blocks[vendor]) and (polled := _polled(keys, report)):
             connected[vendor] = polled
-    if found["gitea"] and found["gitea"].has("poll") and not record.block("api_urls").has("gitea"):
-        report.add(*found["gitea"].at("poll"), "`poll` also needs `api_urls.gitea`")
-    if (slack := found["slack"]) and (by_socket := _slack_socket(slack, report)):
+    if (
+        blocks["gitea"]
+        and blocks["gitea"].has("poll")
+        and not record.block("api_urls").has("gitea")
+    ):
+        report.add(*blocks["gitea"].at("poll"), "`poll` also needs `api_urls.gitea`")
+    if (slack := blocks["slack"]) and (by_socket := _slack_socket(slack, report)):
         connected["slack"] = by_socket
     return Integrations(
         **connected,

@@ -65,11 +65,13 @@ _KEYS: Final = {
 
 def read_learning(record: SectionValues, directory: Directory) -> dict[str, Learning]:
     """Return the settings of the agents that have the key. Inner levels override single keys."""
-    found: dict[str, Learning] = directory.inherited(
+    by_handle: dict[str, Learning] = directory.inherited(
         record, "learning", lambda level, outer: level.block("learning").onto(outer or Learning())
     )
     models = directory.inherited(record, "auxiliary_model")
-    if lacking := [handle for handle, one in found.items() if one.reflect and handle not in models]:
+    if lacking := [
+        handle for handle, one in by_handle.items() if one.reflect and handle not in models
+    ]:
         block = next(one for one in _blocks(record) if one.flag("reflect"))
         fix = "set `auxiliary_model` to the name of a cheap model in `models`"
         directory.report.add(*block.at("reflect"), f"{lacking[0]} has no model to reflect; {fix}")
@@ -77,7 +79,7 @@ def read_learning(record: SectionValues, directory: Directory) -> dict[str, Lear
         if not block.flag("review", True):
             doubt = "a stranger's text that a colleague passes on can become a lesson unseen"
             directory.report.warn(*block.at("review"), doubt)
-    return found
+    return by_handle
 
 
 def _blocks(record: SectionValues) -> list[SectionValues]:

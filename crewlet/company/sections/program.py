@@ -61,8 +61,8 @@ class ProgramSpec(Struct, frozen=True, kw_only=True):
     @property
     def has_one_model(self) -> bool:
         """Whether `model` names a model or a family. Other aliases let the program choose."""
-        own = self.model.partition("[")[0]
-        return own in _FAMILIES or bool(re.search(r"\d", own) and not own.startswith("auto"))
+        model = self.model.partition("[")[0]
+        return model in _FAMILIES or bool(re.search(r"\d", model) and not model.startswith("auto"))
 
     def names_model(self, asked: str) -> bool:
         """Whether `model` or `other_models` allows the model `asked`.
@@ -71,9 +71,13 @@ class ProgramSpec(Struct, frozen=True, kw_only=True):
         `claude-sonnet-5-5`. A full name allows itself, with or without a date at its end. A suffix
         such as `[1m]` in `model` is ignored.
         """
-        own = self.model.partition("[")[0]
-        is_alias = own and not re.search(r"\d", own)
-        if (own in asked) if is_alias else re.fullmatch(rf"{re.escape(own)}(-[\d-]{{8,}})?", asked):
+        model = self.model.partition("[")[0]
+        is_alias = model and not re.search(r"\d", model)
+        if (
+            (model in asked)
+            if is_alias
+            else re.fullmatch(rf"{re.escape(model)}(-[\d-]{{8,}})?", asked)
+        ):
             return True
         return any(fnmatchcase(asked, pattern) for pattern in self.other_models)
 

@@ -79,12 +79,12 @@ def read_schedules(
     record: SectionValues, directory: Directory, units: Sequence[Unit], timezone: str
 ) -> tuple[Schedule, ...]:
     """Return the schedules of all roles and units, in file order."""
-    found = [
+    schedules = [
         schedule
         for scope in _scopes(record, directory, units)
         for schedule in _schedules_of(scope, directory, timezone)
     ]
-    return tuple(sorted(found, key=lambda schedule: schedule.line))
+    return tuple(sorted(schedules, key=lambda schedule: schedule.line))
 
 
 def _scopes(record: SectionValues, directory: Directory, units: Sequence[Unit]) -> Iterator[_Scope]:

@@ -247,9 +247,9 @@ def warn_of_rules(company: SectionValues, report: Report) -> None:
         offered.setdefault(name, set()).update(map(ToolServerSpec(name=name).own_name, patterns))
     for (name, entry), key in product(entries, RESTRICTING_RULES):
         for rule in entry.lines(key) if key in PATTERN_LISTS else _entries(entry, key).values:
-            own = ToolServerSpec(name=name).own_name(rule)
-            if not any(_may_overlap(own, pattern) for pattern in offered[name]):
-                hint = nearest(own, sorted(offered[name]))
+            tool_pattern = ToolServerSpec(name=name).own_name(rule)
+            if not any(_may_overlap(tool_pattern, pattern) for pattern in offered[name]):
+                hint = nearest(tool_pattern, sorted(offered[name]))
                 problem = f"{shown(rule)} matches no tool in `read` or `write`{hint}"
                 report.warn(*entry.at(key), problem)
 
@@ -355,9 +355,9 @@ def _without_foreign_secrets(
         lost = [] if is_restated else [key for key in ("headers", "oauth") if getattr(outer, key)]
         kept = structs.replace(outer, headers=(), oauth=None)
     else:
-        own = _entries(entry, "env")
+        stated_env = _entries(entry, "env")
         old_env = {name: value.reveal() for name, value in outer.env}
-        new_env = old_env | {name: own.line(name) for name in own.values}
+        new_env = old_env | {name: stated_env.line(name) for name in stated_env.values}
         old = origins_in(outer.command, old_env)
         new = origins_in(entry.lines("command") or outer.command, new_env)
         if not (old - new and new - old):
@@ -368,7 +368,7 @@ def _without_foreign_secrets(
             for name, value in old_env.items()
             if suggests_secret(name) or any(secret in value for secret in secrets)
         }
-        lost = sorted(dropped - own.values.keys())
+        lost = sorted(dropped - stated_env.values.keys())
         kept = structs.replace(outer, env=tuple(one for one in outer.env if one[0] not in dropped))
     if lost:
         names = " and ".join(f"`{name}`" for name in lost)

@@ -16,8 +16,10 @@ class OrgStarted(Body, frozen=True, kw_only=True):
 
 @event_type("backup_requested", "lifecycle", "{node} copied {streams} streams into {dir}")
 class BackupRequested(Body, frozen=True, kw_only=True):
-    """A backup has ended. `dir` is on the disk of the event's node. `missing` names the damaged
-    parts that it left out."""
+    """A backup has ended.
+
+    `dir` is on the disk of the event's node. `missing` names the damaged parts that it left out.
+    """
 
     dir: str
     finished: bool

@@ -71,9 +71,13 @@ class _Notification(Struct):
 
 
 def _notified(event: Event, seat: str) -> str:
-    found = event.value("notification", _Notification, _Notification())
-    by = f" by {found.sender}" if found.sender else ""
-    return joined(f"{event.source} {found.event_type}{by} for {seat}", found.subject, found.body)
+    notification = event.value("notification", _Notification, _Notification())
+    by = f" by {notification.sender}" if notification.sender else ""
+    return joined(
+        f"{event.source} {notification.event_type}{by} for {seat}",
+        notification.subject,
+        notification.body,
+    )
 
 
 @event_type("external_notification", "notification", _notified, in_feed=False)

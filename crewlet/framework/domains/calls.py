@@ -26,21 +26,21 @@ OP_ID_SCHEMA: Final = {
 }
 
 
-def decoded[A: Struct](given: Mapping[str, Any], kind: type[A]) -> A:
+def decoded[A: Struct](arguments: Mapping[str, Any], kind: type[A]) -> A:
     """Read arguments. Numbers and flags may be text, as in a query string. Raises BadParams."""
     known = kind.__struct_encode_fields__
-    if unknown := sorted(set(given) - set(known)):
+    if unknown := sorted(set(arguments) - set(known)):
         raise BadParams(
             f"there is no argument {unknown[0][:64]!r}; there are: {', '.join(known) or 'none'}"
         )
     try:
-        msgspec.json.encode(given)  # a lone surrogate is valid in Python, but not in a record
-        return msgspec.convert(given, kind, strict=False)
+        msgspec.json.encode(arguments)  # a lone surrogate is valid in Python, but not in a record
+        return msgspec.convert(arguments, kind, strict=False)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise BadParams(f"the arguments do not fit: {error}{_way_out(str(error), kind)}") from None
+        raise BadParams(f"the arguments do not fit: {error}{_hint_for(str(error), kind)}") from None
 
 
-def _way_out(error: str, kind: type[Struct]) -> str:
+def _hint_for(error: str, kind: type[Struct]) -> str:
     """Return a hint to append to msgspec's error: what the wrong argument takes.
 
     There is one only for an argument that is a choice of words, or the edit of a list.
@@ -67,9 +67,9 @@ def _alternatives(wanted: inspect.Type | None) -> list[inspect.Type | None]:
     return [wanted]
 
 
-def take_op_id(given: dict[str, Any]) -> str:
+def take_op_id(arguments: dict[str, Any]) -> str:
     """Remove the operation id from a write's arguments and return it. Raises BadParams."""
-    op_id = given.pop(OP_ID, None) or ""
+    op_id = arguments.pop(OP_ID, None) or ""
     if not isinstance(op_id, str):
         raise BadParams("op_id must be the text that an earlier write returned")
     return op_id
@@ -107,10 +107,12 @@ def _is_namesake(company: Company, caller: Caller, name: str) -> bool:
     if not (is_local(caller) or caller.person) or not is_agent(company, name):
         return False
     # A model or an agent program never calls under its seat's name, so the caller is another.
-    return is_agent_or_program(company, name) or not (is_local(caller) and _is_ours(caller))
+    return is_agent_or_program(company, name) or not (
+        is_local(caller) and _is_from_node_process(caller)
+    )
 
 
-def _is_ours(caller: Caller) -> bool:
+def _is_from_node_process(caller: Caller) -> bool:
     """Whether the call may come from this node's process or a descendant. True if unknown."""
     if caller.via or not caller.pid or turn_of(caller.pid):
         return True

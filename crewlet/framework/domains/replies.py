@@ -25,10 +25,10 @@ _INTERNAL: Final = frozenset(
     | {"ranking", "unembedded", "similarity", "close"}
 )
 """The fields that a model is never shown."""
-_USUAL: Final = {"complete": True, "indexing": False, "matched": "all", "unreviewed": False}
+_USUAL_VALUES: Final = {"complete": True, "indexing": False, "matched": "all", "unreviewed": False}
 """The fields that a model is shown only if they have another value than this."""
-_OWN_LISTS: Final = ("hits", "history", "revisions")
-"""The lists from whose rows the _INTERNAL and _USUAL fields are removed too.
+_SYSTEM_LISTS: Final = ("hits", "history", "revisions")
+"""The lists from whose rows the _INTERNAL and _USUAL_VALUES fields are removed too.
 
 Other lists may hold users' data, whose fields may have any name.
 """
@@ -61,8 +61,8 @@ def reply_of(outcome: Answer[Any] | Written, *, tokens: bool = False) -> Json:
     """
     if isinstance(outcome, Written):
         position = None if outcome.position is None else str(outcome.position)
-        own = WriteFacts(outcome.outcome, position, outcome.op_id)
-        return {**_plain(outcome.result), **_plain(own)}
+        write_facts = WriteFacts(outcome.outcome, position, outcome.op_id)
+        return {**_plain(outcome.result), **_plain(write_facts)}
     value = _plain(outcome.value)
     facts = _plain(msgspec.convert(outcome, ReadFacts, from_attributes=True))
     if tokens:
@@ -72,10 +72,12 @@ def reply_of(outcome: Answer[Any] | Written, *, tokens: bool = False) -> Json:
 
 def for_model(reply: Json) -> Json:
     """Leave out the fields that a model cannot act on. `level: stale` would make it read again."""
-    kept = _telling(reply)
-    for name in _OWN_LISTS:
+    kept = _informative_fields(reply)
+    for name in _SYSTEM_LISTS:
         if isinstance(kept.get(name), list):
-            kept[name] = [_telling(row) if isinstance(row, dict) else row for row in kept[name]]
+            kept[name] = [
+                _informative_fields(row) if isinstance(row, dict) else row for row in kept[name]
+            ]
     return kept
 
 
@@ -99,9 +101,9 @@ def within_page(reply: Json, offset: int, chars: int) -> Json:
     return cut_at(text.rfind("\n", end * 3 // 4, end) + 1 or end)
 
 
-def _telling(fields: Json) -> Json:
+def _informative_fields(fields: Json) -> Json:
     """Return the fields that are neither internal nor at their usual value."""
-    unusual = (field for field in fields.items() if field not in _USUAL.items())
+    unusual = (field for field in fields.items() if field not in _USUAL_VALUES.items())
     return {name: value for name, value in unusual if name not in _INTERNAL}
 
 

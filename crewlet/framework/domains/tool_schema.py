@@ -23,21 +23,21 @@ def schema_of(args: type[Struct]) -> dict[str, Any]:
     as a limit on length, is left out. The call still checks everything.
     """
     schema = msgspec.json.schema(args)
-    return _short(schema, schema.pop("$defs", {}))
+    return _shortened(schema, schema.pop("$defs", {}))
 
 
 def outline_of(schema: Mapping[str, Any]) -> dict[str, Any]:
     """Return only the names, types and choices of a schema, to save a model's context."""
-    own = {name: value for name, value in schema.items() if name in _OUTLINE}
-    if "properties" in own:
-        listed = (one for one in own["properties"].items() if one[0] != _SET)
-        own["properties"] = {name: outline_of(one) for name, one in listed}
-    if "items" in own:
-        own["items"] = outline_of(own["items"])
-    if "anyOf" in own:
-        choices = [outline_of(one) for one in own.pop("anyOf") if one != _NULL]
-        own |= choices[0] if len(choices) == 1 else {"anyOf": choices}
-    return own
+    outline = {name: value for name, value in schema.items() if name in _OUTLINE}
+    if "properties" in outline:
+        listed = (one for one in outline["properties"].items() if one[0] != _SET)
+        outline["properties"] = {name: outline_of(one) for name, one in listed}
+    if "items" in outline:
+        outline["items"] = outline_of(outline["items"])
+    if "anyOf" in outline:
+        choices = [outline_of(one) for one in outline.pop("anyOf") if one != _NULL]
+        outline |= choices[0] if len(choices) == 1 else {"anyOf": choices}
+    return outline
 
 
 def offer_of(schema: Mapping[str, Any], offers: Mapping[str, str]) -> dict[str, Any]:
@@ -49,21 +49,23 @@ def offer_of(schema: Mapping[str, Any], offers: Mapping[str, str]) -> dict[str, 
     return outline
 
 
-def _short(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> dict[str, Any]:
+def _shortened(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> dict[str, Any]:
     """Return the schema with its references written out, and without uninformative keywords."""
-    own = dict(schema)
-    if "$ref" in own:
-        target = definitions[own.pop("$ref").removeprefix(_DEFINITIONS)]
-        own = {k: v for k, v in target.items() if k not in ("title", "description")} | own
-    if "anyOf" in own:
-        own |= _choices(own.pop("anyOf"), definitions, has_default="default" in own)
-    elif "properties" in own:
-        own["properties"] = {k: _short(v, definitions) for k, v in own["properties"].items()}
-    elif "items" in own:
-        own["items"] = _short(own["items"], definitions)
-    if "enum" in own and all(type(one) is str for one in own["enum"]):
-        own.setdefault("type", "string")  # some providers refuse a schema without a type
-    return {name: value for name, value in own.items() if _informs(name, value)}
+    result = dict(schema)
+    if "$ref" in result:
+        target = definitions[result.pop("$ref").removeprefix(_DEFINITIONS)]
+        result = {k: v for k, v in target.items() if k not in ("title", "description")} | result
+    if "anyOf" in result:
+        result |= _choices(result.pop("anyOf"), definitions, has_default="default" in result)
+    elif "properties" in result:
+        result["properties"] = {
+            k: _shortened(v, definitions) for k, v in result["properties"].items()
+        }
+    elif "items" in result:
+        result["items"] = _shortened(result["items"], definitions)
+    if "enum" in result and all(type(one) is str for one in result["enum"]):
+        result.setdefault("type", "string")  # some providers refuse a schema without a type
+    return {name: value for name, value in result.items() if _is_informative(name, value)}
 
 
 def _choices(
@@ -74,13 +76,13 @@ def _choices(
     `null` is kept only where it clears a field. It does not clear a field that has a default, nor
     a list that is edited through an object, which is emptied with `set`.
     """
-    choices = [_short(one, definitions) for one in given]
+    choices = [_shortened(one, definitions) for one in given]
     if has_default or any(one.get("type") == "object" for one in choices):
         choices = [one for one in choices if one != _NULL]
     return choices[0] if len(choices) == 1 else {"anyOf": choices}
 
 
-def _informs(name: str, value: object) -> bool:
+def _is_informative(name: str, value: object) -> bool:
     """Whether a schema's keyword with this value tells a model something."""
     if name in ("default", "required", "minimum"):
         return bool(value)

@@ -143,16 +143,16 @@ async def _call(
     Neither happens for a handler's code that sets the argument EXACT. `only_item` is the key of the
     one item that the tool may use, or '' for no limit.
     """
-    given = dict(arguments)
+    cleaned = dict(arguments)
     service = domains.service
     company = domains.company()
     is_model = turn is not None and not arguments.get(EXACT) and company.has_model(by.seat)
-    if not (given.pop(EXACT, False) and surface == "seat"):
+    if not (cleaned.pop(EXACT, False) and surface == "seat"):
         required = described(tool).parameters.get("required", ())
-        given = without_placeholders(given, required, writes=tool.writes)
+        cleaned = without_placeholders(cleaned, required, writes=tool.writes)
     try:
-        given = with_cleared(given, tool.clears)
-        op_id = take_op_id(given) if tool.writes else ""
+        cleaned = with_cleared(cleaned, tool.clears)
+        op_id = take_op_id(cleaned) if tool.writes else ""
         access = LogAccess(
             service=service,
             company=company,
@@ -164,12 +164,12 @@ async def _call(
             only_item=only_item,
             provided=domains.provided,
         )
-        args = decoded(given, tool.args)
+        args = decoded(cleaned, tool.args)
         outcome = await tool.run(access, args)
     except (LogRefusal, Rejected, BadParams) as error:
         refusal = refusal_of(error)
         if is_model and refusal["refused"] in ("bad_params", "not_found"):
-            refusal |= _optional_in(given, tool, refusal["message"])
+            refusal |= _optional_in(cleaned, tool, refusal["message"])
         return ToolResult(tool_text(refusal), failed=True)
     unknown = isinstance(outcome, Written) and outcome.outcome == "unknown"
     reply = reply_of(outcome, tokens=True)
@@ -182,7 +182,7 @@ async def _call(
     # reads on with the tool `read_more` instead of skipping the cut text.
     if "next_offset" in reply:
         reply["next_offset"] = reply.pop("next_offset")
-    if ignored := [name for name in tool.clears if name in arguments and name not in given]:
+    if ignored := [name for name in tool.clears if name in arguments and name not in cleaned]:
         reply["ignored"] = f"empty: {', '.join(ignored)}; to erase a field, name it in `{CLEAR}`"
     return ToolResult(tool_text(reply), failed=unknown, unknown=unknown, images=images)
 

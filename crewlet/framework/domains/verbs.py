@@ -56,7 +56,7 @@ def state_verbs(domains: Domains) -> dict[str, AnyOperation]:
 
 async def _run(domains: Domains, writes: bool, call: DomainCall, caller: Caller) -> Rows:
     company = domains.company()
-    given = dict(call.args)
+    arguments = dict(call.args)
     domain = domains.of_verb(call.verb)
     verb = None if domain is None else domains.parts_in_use(domain).verbs.get(call.verb)
     if verb is None or verb.acts != writes:
@@ -70,10 +70,10 @@ async def _run(domains: Domains, writes: bool, call: DomainCall, caller: Caller)
             by=author_of(company, caller),
             caller=caller,
             surface="rest" if caller.uid < 0 else "command_line",  # a token has no uid
-            freshness=Freshness() if writes else _take_freshness(given),
-            op_id=take_op_id(given) if writes else "",
+            freshness=Freshness() if writes else _take_freshness(arguments),
+            op_id=take_op_id(arguments) if writes else "",
         )
-        outcome = await verb.run(access, decoded(given, verb.args))
+        outcome = await verb.run(access, decoded(arguments, verb.args))
     except (LogRefusal, Rejected, BadParams) as error:
         raise refused(error) from None
     yield reply_of(outcome)

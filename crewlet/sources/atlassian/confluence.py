@@ -58,9 +58,9 @@ class Confluence(Source):
             metadata=facts,
             involved=(facts.get("author", ""), *facts.get("participants", ())),
         )
-        found = compose(self.name, reading)
+        notification = compose(self.name, reading)
         is_described = rules.noun(event) in _NOUNS or rules.comment(payload)
-        return [found if is_described else with_facts(found, payload, ("timestamp",))]
+        return [notification if is_described else with_facts(notification, payload, ("timestamp",))]
 
 
 def _metadata(stated: str, payload: Payload) -> dict[str, Any]:
@@ -104,8 +104,8 @@ def _space(page: Payload, payload: Payload) -> str:
 
 def _authors(contents: list[Any]) -> list[str]:
     """Return the authors of the parent comments. They follow but are not addressed."""
-    found = (fields.name(each, "history", "createdBy", "accountId") for each in contents)
-    return list(dict.fromkeys(name for name in found if name))
+    authors = (fields.name(each, "history", "createdBy", "accountId") for each in contents)
+    return list(dict.fromkeys(name for name in authors if name))
 
 
 def _happening(event: str, metadata: Mapping[str, Any]) -> str:

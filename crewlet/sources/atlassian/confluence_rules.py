@@ -60,11 +60,11 @@ def noun(name: str) -> str:
 def page(payload: Payload) -> Payload:
     """Return the page or blog post of the conversation, or {}."""
     for key in ("page", "blog", "blogpost", "attachedTo"):
-        if found := fields.obj(payload, key):
-            return found
+        if entry := fields.obj(payload, key):
+            return entry
     for key in ("comment", "content"):
-        if found := fields.obj(payload, key):
-            return _page_of(found)
+        if entry := fields.obj(payload, key):
+            return _page_of(entry)
     return payload if fields.text(payload, "type") in _PAGES else {}
 
 
@@ -96,8 +96,8 @@ def comment(payload: Payload) -> Payload:
 def sender(payload: Payload) -> tuple[str, ...]:
     """Return the acting user: a cloud account id, or a server's opaque user key."""
     stated = (fields.name(payload, key) for key in ("atlassianId", "userAccountId", "userKey"))
-    found = fields.first((*stated, fields.name(payload, "history", "createdBy", "accountId")))
-    return (found,) if found else ()
+    user = fields.first((*stated, fields.name(payload, "history", "createdBy", "accountId")))
+    return (user,) if user else ()
 
 
 def followed(name: str, payload: Payload) -> bool:

@@ -65,6 +65,6 @@ class Jira(Source):
             aliases={names[0]: names[1:] for names in people if names[1:]},
             previous_identity=rules.previous_identity(payload),
         )
-        found = compose(self.name, reading)
+        notification = compose(self.name, reading)
         is_described = event in rules.ISSUE_EVENTS or "comment" in payload
-        return [found if is_described else with_facts(found, payload, _CONTEXT)]
+        return [notification if is_described else with_facts(notification, payload, _CONTEXT)]

@@ -39,14 +39,14 @@ COMMENT_EVENTS: Final = frozenset({"comment_created", "comment_updated", "commen
 
 def event(payload: Payload) -> str:
     """Return `webhookEvent` without the `jira:` prefix, or ''."""
-    found = fields.text(payload, "webhookEvent").removeprefix("jira:")
-    return found if _NAME.fullmatch(found) else ""
+    name = fields.text(payload, "webhookEvent").removeprefix("jira:")
+    return name if _NAME.fullmatch(name) else ""
 
 
 def issue_event(payload: Payload) -> str:
     """Return the specific name of an update, like `issue_assigned`. Older servers send none."""
-    found = fields.text(payload, "issue_event_type_name")
-    return found if _NAME.fullmatch(found) else ""
+    name = fields.text(payload, "issue_event_type_name")
+    return name if _NAME.fullmatch(name) else ""
 
 
 def finer_event(payload: Payload) -> str:
@@ -123,8 +123,8 @@ def comment_deed(payload: Payload) -> str:
 def changes(payload: Payload) -> list[Payload]:
     """Return the changelog entries, except those of ignored fields."""
     entries = fields.items(payload, "changelog", "items")
-    found = [entry for entry in entries if isinstance(entry, dict)]
-    return [entry for entry in found if fields.text(entry, "field").casefold() not in _NOISE]
+    objects = [entry for entry in entries if isinstance(entry, dict)]
+    return [entry for entry in objects if fields.text(entry, "field").casefold() not in _NOISE]
 
 
 def followed(payload: Payload) -> bool:
@@ -145,7 +145,7 @@ def addressed(payload: Payload) -> Iterator[str]:
         yield from _mentioned(fields.at(payload, "issue", "fields", "description"))
     if event_name == "issue_updated":
         for entry in changes(payload):
-            yield from _changed(entry, payload)
+            yield from _addressed_by_change(entry, payload)
     if comment_deed(payload) == "created":
         yield from _mentioned(fields.at(payload, "comment", "body"))
     for who in fields.items(payload, "mentionedAccountIds"):  # only Forge sends it
@@ -166,25 +166,25 @@ def mentions(text: str) -> tuple[str, ...]:
     visible = text[:MAX_SCANNED]
     for opening, closing in _CODE:
         visible = without_between(visible, opening, closing)
-    found: dict[str, str] = {}
+    by_folded: dict[str, str] = {}
     for match in _MENTION.finditer(visible):
         name = match[1]
         if name.isprintable() and name.strip() == name:
-            found.setdefault(name.casefold(), name)
-        if len(found) == MAX_MENTIONS:
+            by_folded.setdefault(name.casefold(), name)
+        if len(by_folded) == MAX_MENTIONS:
             break
-    return tuple(found.values())
+    return tuple(by_folded.values())
 
 
-def _changed(entry: Payload, payload: Payload) -> Iterator[str]:
+def _addressed_by_change(entry: Payload, payload: Payload) -> Iterator[str]:
     """Yield the users that a changelog entry addresses: a new assignee or new mentions."""
     field = fields.text(entry, "field").casefold()
     if field == "assignee":
         yield _assignee(entry, payload)
     elif field == "description":
-        known = {name.casefold() for name in mentions(fields.text(entry, "fromString"))}
+        mentioned_before = {name.casefold() for name in mentions(fields.text(entry, "fromString"))}
         for name in mentions(fields.text(entry, "toString")):
-            if name.casefold() not in known:
+            if name.casefold() not in mentioned_before:
                 yield name
 
 

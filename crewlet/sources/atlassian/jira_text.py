@@ -47,8 +47,8 @@ def description(payload: Payload) -> str:
     if stated := adf.text(fields.at(payload, "issue", "fields", "description")):
         return stated
     entries = rules.changes(payload)
-    found = (fields.text(one, "toString") for one in entries if _field(one) == "description")
-    return fields.first(found)
+    texts = (fields.text(one, "toString") for one in entries if _field(one) == "description")
+    return fields.first(texts)
 
 
 def lead(payload: Payload, metadata: Mapping[str, Any]) -> str:

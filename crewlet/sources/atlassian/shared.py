@@ -22,4 +22,4 @@ def verified(headers: Mapping[str, str], body: bytes, secret: bytes) -> bool:
 def person(payload: object, *path: str) -> tuple[str, ...]:
     """Return all names of a user, account id first. Self-hosted servers have no account ids."""
     keys = ("accountId", "name", "key")
-    return tuple(found for key in keys if (found := fields.name(payload, *path, key)))
+    return tuple(name for key in keys if (name := fields.name(payload, *path, key)))

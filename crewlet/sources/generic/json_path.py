@@ -65,10 +65,10 @@ def takes_many(path: str) -> bool:
 
 def values(payload: object, path: str, most: int = MAX_ITEMS) -> list[object]:
     """Return up to `most` values at the path, in order. A missing step finds nothing."""
-    found = [payload]
+    matches = [payload]
     for step in parse_path(path):
-        found = [inner for value in found for inner in _down(value, step, most)][:most]
-    return found
+        matches = [inner for value in matches for inner in _down(value, step, most)][:most]
+    return matches
 
 
 def _down(value: object, step: Step, most: int) -> Iterator[object]:

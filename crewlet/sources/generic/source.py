@@ -28,7 +28,7 @@ EVENT: Final = "event"
 MAX_JSON_CHARS: Final = 40_000
 
 _MAX_NAME: Final = 200
-_KEPT: Final = 120
+_KEPT_NAME_CHARS: Final = 120
 """How many characters of a name that is too long are kept before its digest."""
 
 
@@ -59,7 +59,7 @@ class Generic(Source):
         """Return the value at the rule's `delivery` path."""
         rule = rule_of(headers)
         try:
-            return _one(payload, rule.delivery) if rule else ""
+            return _first_name(payload, rule.delivery) if rule else ""
         except BadPath:
             return ""
 
@@ -78,20 +78,20 @@ class Generic(Source):
 
     def _read(self, rule: Rule, payload: object) -> Parsed:
         """Build the notification from the values at the rule's paths, or return a skip."""
-        event = _event_type(_one(payload, rule.event)) if rule.event else EVENT
+        event = _event_type(_first_name(payload, rule.event)) if rule.event else EVENT
         if not event:
             return self._refused("", _unusable("event type", payload, rule.event))
-        conversation = _one(payload, rule.conversation)
+        conversation = _first_name(payload, rule.conversation)
         if rule.conversation and not conversation:
             return self._refused(event, _unusable("conversation name", payload, rule.conversation))
         key = f"{self.name}:{conversation}" if conversation else ""
-        sender = _one(payload, rule.sender) or UNKNOWN
+        sender = _first_name(payload, rule.sender) or UNKNOWN
         names = _names(payload, rule.addressed)
         addressed = distinct(names, sender)
         subject = bounded(_text(payload, rule.subject, _MAX_NAME), fields.MAX_TEXT)
         default_body = f"{event} from {self.name.removeprefix(PREFIX)}"
         body = _text(payload, rule.body, MAX_JSON_CHARS)
-        found = Notification(
+        notification = Notification(
             source=self.name,
             event_type=event,
             verdict="wake" if addressed else "follow" if key else "nothing",
@@ -103,7 +103,7 @@ class Generic(Source):
             body=body or default_body,
             metadata=_metadata(rule, event, conversation, _missing(rule, payload)),
         )
-        return found if body else with_left_out(found, _unread(rule, payload))
+        return notification if body else with_left_out(notification, _unread(rule, payload))
 
     def _refused(self, event: str, detail: str) -> Skip:
         return Skip(source=self.name, event_type=event, reason=PARSER_REFUSED, detail=detail)
@@ -157,11 +157,11 @@ def _unusable(what: str, payload: object, path: str) -> str:
 
 def _text(payload: object, path: str, json_chars: int) -> str:
     """Return a line for each value at a path: the whole texts, then objects and lists as JSON."""
-    found = values(payload, path, fields.MAX_ITEMS + 1) if path else []
-    if len(found) > fields.MAX_ITEMS:
-        found[-1] = f"[entries after the {fields.MAX_ITEMS}th are left out]"
-    nested = "\n".join(_as_json(one) for one in found if one and isinstance(one, dict | list))
-    return "\n".join(filter(None, (*map(_as_text, found), bounded(nested, json_chars))))
+    matches = values(payload, path, fields.MAX_ITEMS + 1) if path else []
+    if len(matches) > fields.MAX_ITEMS:
+        matches[-1] = f"[entries after the {fields.MAX_ITEMS}th are left out]"
+    nested = "\n".join(_as_json(one) for one in matches if one and isinstance(one, dict | list))
+    return "\n".join(filter(None, (*map(_as_text, matches), bounded(nested, json_chars))))
 
 
 def _as_json(value: object) -> str:
@@ -171,7 +171,7 @@ def _as_json(value: object) -> str:
         return "[a value is left out: nested too deep]"
 
 
-def _one(payload: object, path: str) -> str:
+def _first_name(payload: object, path: str) -> str:
     """Return the first name or number at a path, or ''."""
     return next(iter(_names(payload, path)), "") if path else ""
 
@@ -180,10 +180,10 @@ def _names(payload: object, path: str) -> list[str]:
     """Return the names at a path. A list is flattened into its entries."""
     if not path:
         return []
-    found: list[object] = []
+    matches: list[object] = []
     for value in values(payload, path):
-        found += value[: fields.MAX_ITEMS] if isinstance(value, list) else [value]
-    texts = [_as_text(value).strip() for value in found[: fields.MAX_ITEMS]]
+        matches += value[: fields.MAX_ITEMS] if isinstance(value, list) else [value]
+    texts = [_as_text(value).strip() for value in matches[: fields.MAX_ITEMS]]
     return [_as_name(text) for text in texts if text]
 
 
@@ -191,7 +191,7 @@ def _as_name(text: str) -> str:
     """Return a short printable text unchanged, and any other as its start and its digest."""
     if len(text) <= _MAX_NAME and text.isprintable():
         return text
-    start = "".join(char if char.isprintable() else " " for char in text[:_KEPT]).strip()
+    start = "".join(char if char.isprintable() else " " for char in text[:_KEPT_NAME_CHARS]).strip()
     return f"{start}~{hashlib.sha256(text.encode('utf-8', 'replace')).hexdigest()[:24]}"
 
 

@@ -75,5 +75,5 @@ def _while_opening(event: str, payload: Payload) -> bool:
 def _time(item: Payload, key: str) -> datetime | None:
     if not (stated := fields.moment(item, key)):
         return None
-    found = msgspec.convert(stated, datetime)
-    return found if found.tzinfo else found.replace(tzinfo=UTC)
+    moment = msgspec.convert(stated, datetime)
+    return moment if moment.tzinfo else moment.replace(tzinfo=UTC)

@@ -87,15 +87,15 @@ def with_subject(event: str, action: str, payload: Payload) -> Payload:
     """For an event about two issues, add its own as `issue` and the other's key as `related`."""
     if event not in _RELATIONS:
         return payload
-    prefix, own, other = _RELATIONS[event]
+    prefix, subject, other = _RELATIONS[event]
     if not action.startswith(prefix):
-        own, other = other, own
+        subject, other = other, subject
     repo = repository(payload, f"{other}_repo") or repository(payload)
     number = fields.number(payload, other, "number")
     return {
         **payload,
-        "issue": fields.obj(payload, own),
-        "repository": fields.obj(payload, f"{own}_repo") or fields.obj(payload, "repository"),
+        "issue": fields.obj(payload, subject),
+        "repository": fields.obj(payload, f"{subject}_repo") or fields.obj(payload, "repository"),
         "related": f"github:{repo}#{number}" if repo and number else "",
     }
 
@@ -123,8 +123,8 @@ def numbers(event: str, payload: Payload) -> tuple[int, ...]:
     """Return the numbers of the payload's issue, discussion or pull requests."""
     if event in RUNS:
         pulls = fields.items(payload, event, "pull_requests")
-        found = (fields.number(pull, "number") for pull in pulls)
-        return tuple(dict.fromkeys(n for n in found if n))[:MAX_PULL_REQUESTS]
+        pull_numbers = (fields.number(pull, "number") for pull in pulls)
+        return tuple(dict.fromkeys(n for n in pull_numbers if n))[:MAX_PULL_REQUESTS]
     thread = THREADS.get(event)
     number = fields.number(payload, thread, "number") if thread else None
     if number is None and thread == "pull_request":
@@ -156,11 +156,11 @@ def addressed(
     """Return the distinct addressed users in payload order, including the sender.
 
     `names` is the syntax of mentions, if it is not GitHub's."""
-    found: dict[str, str] = {}
+    by_folded: dict[str, str] = {}
     for read in _ADDRESSES.get((event, action), ()):
         for login in read.read(payload, names) if isinstance(read, _Mentions) else read(payload):
-            found.setdefault(login.casefold(), login)
-    return tuple(found.values())
+            by_folded.setdefault(login.casefold(), login)
+    return tuple(by_folded.values())
 
 
 def _person(*path: str) -> Reader:

@@ -20,7 +20,7 @@ _BOT: Final = "[bot]"
 
 _CONTEXT: Final = ("repository", "organization", "enterprise", "installation", "sender")
 """The parts of every payload that are not described in side fields."""
-_OF_THREAD: Final = (*_CONTEXT, *rules.THREADS.values(), "comment", "review", "label")
+_THREAD_CONTEXT: Final = (*_CONTEXT, *rules.THREADS.values(), "comment", "review", "label")
 """The parts of a payload that give no side fields: the body and the metadata cover them."""
 
 
@@ -99,7 +99,7 @@ def _notification(
     if event in rules.RUNS and identity:
         metadata["number"] = int(identity.rpartition("#")[2])
     verdict = "nothing" if redundant else _verdict(event, action, others, key)
-    found = Notification(
+    notification = Notification(
         source=source.name,
         event_type=_type(event, action),
         verdict=verdict,
@@ -118,8 +118,10 @@ def _notification(
         description=bounded(fields.text(payload, rules.THREADS.get(event, ""), "body")),
     )
     if text.says_all(event, action):
-        return found
-    return with_facts(found, payload, _OF_THREAD if event in rules.THREADS else _CONTEXT)
+        return notification
+    return with_facts(
+        notification, payload, _THREAD_CONTEXT if event in rules.THREADS else _CONTEXT
+    )
 
 
 def _verdict(event: str, action: str, others: tuple[str, ...], key: str) -> Verdict:

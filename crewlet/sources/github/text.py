@@ -311,9 +311,9 @@ def _url(payload: Payload) -> str:
 
 def _timestamp(payload: Payload) -> str:
     """Return the time of the payload's newest object, or ''."""
-    for found in (*(fields.obj(payload, name) for name in _OBJECTS if name in payload), payload):
+    for part in (*(fields.obj(payload, name) for name in _OBJECTS if name in payload), payload):
         for key in _TIMES:
-            if key in found and (stated := fields.moment(found, key)):
+            if key in part and (stated := fields.moment(part, key)):
                 return stated
     return ""
 

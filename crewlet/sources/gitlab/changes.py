@@ -40,7 +40,7 @@ def _as_text(value: object) -> str:
 
 def _name_of(thing: object) -> str:
     """Return the name of a user or label, and the state of a reviewer."""
-    found = fields.name(thing, "username") or fields.name(thing, "title")
+    name = fields.name(thing, "username") or fields.name(thing, "title")
     state = _REVIEW_STATES.get(fields.text(thing, "state"), "")
     note = state or ("asked again" if fields.flag(thing, "re_requested") else "")
-    return f"{found} ({note})" if found and note else found
+    return f"{name} ({note})" if name and note else name

@@ -70,14 +70,14 @@ BY_ID: Final = "id:"
 
 def kind(payload: Payload) -> str:
     """Return `object_kind`, else `event_name`, which is all that group and system hooks send."""
-    found = fields.text(payload, "object_kind") or fields.text(payload, "event_name")
-    return found if _NAME.fullmatch(found) else ""
+    name = fields.text(payload, "object_kind") or fields.text(payload, "event_name")
+    return name if _NAME.fullmatch(name) else ""
 
 
 def action(payload: Payload) -> str:
     """Return the payload's action, or ''."""
-    found = fields.text(payload, "object_attributes", "action")
-    return found if _NAME.fullmatch(found) else ""
+    name = fields.text(payload, "object_attributes", "action")
+    return name if _NAME.fullmatch(name) else ""
 
 
 def project(payload: Payload) -> str:
@@ -94,8 +94,8 @@ def about(payload: Payload) -> tuple[str, Payload]:
     if what == "pipeline":
         return "merge_request", fields.obj(payload, "merge_request")
     if what in ("note", "emoji"):
-        found = (name for name in _COMMENT_TARGETS if fields.obj(payload, name))
-        if name := next(found, ""):
+        targets = (name for name in _COMMENT_TARGETS if fields.obj(payload, name))
+        if name := next(targets, ""):
             return name, fields.obj(payload, name)
     return "", {}
 
@@ -104,11 +104,11 @@ def number(payload: Payload) -> int | None:
     """Return the `iid`. If the object has none, take it from the object's URL."""
     name, thing = about(payload)
     sign = ITEMS.get(name) or _NOTEABLES.get(name, "")
-    found = fields.number(thing, "iid")
-    if found is None and sign:
+    iid = fields.number(thing, "iid")
+    if iid is None and sign:
         match = _IN_URL[sign].search(fields.short(thing, "url"))
-        found = int(match[1]) or None if match else None
-    return found
+        iid = int(match[1]) or None if match else None
+    return iid
 
 
 def identity(payload: Payload) -> str:
@@ -150,10 +150,10 @@ def group(payload: Payload) -> str:
 
 def sender(payload: Payload) -> tuple[str, ...]:
     """Return the acting user. In member events `user_*` is the member, and the actor is unknown."""
-    found = fields.name(payload, "user", "username") or fields.name(payload, "user", "name")
-    if not found and kind(payload) in ("push", "tag_push"):
-        found = fields.name(payload, "user_username") or fields.name(payload, "user_name")
-    return (found,) if found else ()
+    name = fields.name(payload, "user", "username") or fields.name(payload, "user", "name")
+    if not name and kind(payload) in ("push", "tag_push"):
+        name = fields.name(payload, "user_username") or fields.name(payload, "user_name")
+    return (name,) if name else ()
 
 
 def followed(payload: Payload) -> bool:
@@ -237,8 +237,8 @@ def aliases(payload: Payload) -> dict[str, tuple[str]]:
 
 
 def _by_id(person: object) -> str:
-    found = fields.number(person, "id")
-    return f"{BY_ID}{found}" if found else ""
+    user_id = fields.number(person, "id")
+    return f"{BY_ID}{user_id}" if user_id else ""
 
 
 def names(text: str) -> Iterator[str]:
@@ -252,11 +252,13 @@ def names(text: str) -> Iterator[str]:
 def _added_users(payload: Payload, who: str) -> Iterable[str]:
     """Yield the users that a change added, and reviewers who were requested again."""
     before = fields.items(payload, "changes", who, "previous")
-    known = {fields.name(each, "username"): fields.flag(each, "re_requested") for each in before}
+    was_re_requested = {
+        fields.name(each, "username"): fields.flag(each, "re_requested") for each in before
+    }
     for each in fields.items(payload, "changes", who, "current"):
         username = fields.name(each, "username")
-        again = fields.flag(each, "re_requested") and not known.get(username)
-        if username not in known or again:
+        again = fields.flag(each, "re_requested") and not was_re_requested.get(username)
+        if username not in was_re_requested or again:
             yield username
 
 

@@ -71,7 +71,7 @@ class GitLab(Source):
         if not identity and kind in (*rules.ITEMS, "note"):
             return [refused(self.name, event_type, "the payload does not name its conversation")]
         facts = text.metadata(header(headers, "X-Gitlab-Event")[:MAX_TEXT], payload)
-        read = VendorReading(
+        reading = VendorReading(
             event_type=event_type,
             identity=identity,
             sender=rules.sender(payload),
@@ -87,8 +87,8 @@ class GitLab(Source):
             involved=tuple(rules.involved(payload)),
             aliases=rules.aliases(payload),
         )
-        found = compose(self.name, read)
-        return [found if kind in _DESCRIBED else with_facts(found, payload, _CONTEXT)]
+        notification = compose(self.name, reading)
+        return [notification if kind in _DESCRIBED else with_facts(notification, payload, _CONTEXT)]
 
 
 def _is_recent(sent: str, received: str) -> bool:

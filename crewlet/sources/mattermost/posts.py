@@ -95,7 +95,9 @@ def of_frame(frame: Payload) -> PostReading:
     )
     facts = _frame_facts(frame, data, post, reaction, address)
     if event == REACTED and reaction and answered:
-        return _answer(address, sender or UNKNOWN, identifier(answered, "user_id"), facts)
+        return _reaction_as_reply(
+            address, sender or UNKNOWN, identifier(answered, "user_id"), facts
+        )
     from_human = event == POSTED and is_from_human(post)
     root_author = identifier(fields.obj(frame, CONTEXT), "root_author")
     text = fields.text(post, "message")
@@ -117,7 +119,9 @@ def of_frame(frame: Payload) -> PostReading:
     )
 
 
-def _answer(address: ChatAddress, sender: str, author: str, facts: Payload) -> PostReading:
+def _reaction_as_reply(
+    address: ChatAddress, sender: str, author: str, facts: Payload
+) -> PostReading:
     """Read a reaction to an agent's post like a reply to it."""
     emoji = facts.get("reaction", "")
     return PostReading(
@@ -327,13 +331,13 @@ def _frame_facts(
 
 
 def _files(post: Payload) -> list[dict[str, Any]]:
-    found = (
+    files = (
         fields.stated(
             {"name": fields.short(entry, "name"), "type": fields.short(entry, "mime_type")}
         )
         for entry in fields.items(post, "metadata", "files")[:_LISTED_FILES]
     )
-    return [file for file in found if file]
+    return [file for file in files if file]
 
 
 def _time(value: object) -> str:

@@ -151,8 +151,8 @@ class _Page:
             del self._numbers[-1:]
         elif name == "li":
             indent = "  " if len(self._numbers) > 1 else ""
-            box = {"true": "[x] ", "false": "[ ] "}.get(attributes.get("data-checked", ""), "")
-            self._bullet = f"{indent}{self._next_mark()} {box}"
+            checkbox = {"true": "[x] ", "false": "[ ] "}.get(attributes.get("data-checked", ""), "")
+            self._bullet = f"{indent}{self._next_mark()} {checkbox}"
 
     def _next_mark(self) -> str:
         if not self._numbers or not self._numbers[-1]:

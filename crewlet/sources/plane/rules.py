@@ -77,8 +77,8 @@ def identity(name: str, payload: Payload) -> str:
 
 def uuid(payload: object, *path: str) -> str:
     """Return the UUID at `path`, or ''."""
-    found = fields.text(payload, *path)
-    return found if _UUID.fullmatch(found) else ""
+    value = fields.text(payload, *path)
+    return value if _UUID.fullmatch(value) else ""
 
 
 def comment(payload: Payload) -> Payload:
@@ -101,14 +101,14 @@ def sender(name: str, payload: Payload) -> tuple[str, ...]:
     ]
     if _verb(name) in _CREATED:
         candidates += [uuid(data, "created_by_id"), uuid(data, "created_by")]
-    found = fields.first(candidates)
-    return (found,) if found else ()
+    actor = fields.first(candidates)
+    return (actor,) if actor else ()
 
 
 def field(payload: Payload) -> str:
     """Return the changed field of a version 1 payload. Both assignee fields are `assignees`."""
-    found = fields.short(payload, "activity", "field")
-    return "assignees" if found in _ASSIGNEES else found
+    name = fields.short(payload, "activity", "field")
+    return "assignees" if name in _ASSIGNEES else name
 
 
 def is_creation(name: str, payload: Payload) -> bool:
@@ -153,15 +153,15 @@ def involved(name: str, payload: Payload) -> list[str]:
 
 def mentions(html: str) -> tuple[str, ...]:
     """Return the users in the text's `<mention-component>` elements."""
-    found: dict[str, None] = {}
+    user_ids: dict[str, None] = {}
     for match in _MENTION.finditer(html[:MAX_SCANNED]):
         attributes = dict(_ATTRIBUTE.findall(match[1]))
         who = attributes.get("entity_identifier", "")
         if _UUID.fullmatch(who) and attributes.get("entity_name", "user_mention") == "user_mention":
-            found.setdefault(who)
-        if len(found) == MAX_MENTIONS:
+            user_ids.setdefault(who)
+        if len(user_ids) == MAX_MENTIONS:
             break
-    return tuple(found)
+    return tuple(user_ids)
 
 
 def said(value: object) -> object:
@@ -184,8 +184,8 @@ def _assigned(activity: Payload) -> Iterable[str]:
 
 
 def _added_users(before: list[object], after: list[object]) -> list[str]:
-    known = set(_people(before))
-    return [who for who in _people(after) if who not in known]
+    users_before = set(_people(before))
+    return [who for who in _people(after) if who not in users_before]
 
 
 def _people(entries: Iterable[object]) -> list[str]:

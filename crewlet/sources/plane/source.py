@@ -63,7 +63,7 @@ class Plane(Source):
         facts = _metadata(event, payload)
         happening = _happening(event, facts)
         description = _description(fields.obj(payload, "data"))
-        read = VendorReading(
+        reading = VendorReading(
             event_type=event,
             identity=identity,
             sender=rules.sender(event, payload),
@@ -78,9 +78,11 @@ class Plane(Source):
             metadata=facts,
             involved=tuple(rules.involved(event, payload)),
         )
-        found = compose(self.name, read)
+        notification = compose(self.name, reading)
         is_described = identity or rules.comment(payload)
-        return [found if is_described else with_facts(found, fields.obj(payload, "data"))]
+        return [
+            notification if is_described else with_facts(notification, fields.obj(payload, "data"))
+        ]
 
 
 def _occurrence(event: str, identity: str, payload: Payload) -> str:

@@ -83,7 +83,7 @@ def read(
     elif kind in MESSAGES:
         return _message(event, envelope, subtype)
     elif kind == "reaction_added" and header(headers, ANSWER):
-        reading = _answer(event, header(headers, THREAD))
+        reading = _reaction_as_reply(event, header(headers, THREAD))
     else:
         reading = _other(event)
     at = stamp(event, "event_ts")
@@ -164,7 +164,7 @@ def _thread_author(message: Payload) -> tuple[str, ...]:
     return (author,) if author else ()
 
 
-def _answer(event: Payload, thread: str) -> SlackReading:
+def _reaction_as_reply(event: Payload, thread: str) -> SlackReading:
     """Read a reaction to an agent's message like a reply to it."""
     reading = _other(event)
     author = identifier(event, "item_user")
@@ -243,7 +243,7 @@ def _receiver(envelope: Payload, sender: str) -> list[str]:
     named = [identifier(entry, "user_id") for entry in (*bots, *every)]
     users = fields.items(envelope, "authed_users")
     named += [user for user in users if isinstance(user, str) and _ID.fullmatch(user)]
-    return [found for found in named if found and found != sender][:1]
+    return [user_id for user_id in named if user_id and user_id != sender][:1]
 
 
 def _facts(event: Payload, message: Payload) -> dict[str, Any]:

@@ -75,8 +75,10 @@ class Slack(Source):
         return decode(headers, body) if "payload" in form else form
 
     def reply(self, payload: object) -> Reply | None:
-        """Echo a challenge, and answer forms with an empty 200: Slack shows any body to the
-        user."""
+        """Echo a challenge, and answer a form with an empty 200.
+
+        Slack would show any body of that answer to the user.
+        """
         if not isinstance(payload, dict):
             return None
         challenge = fields.text(payload, "challenge")
@@ -112,11 +114,16 @@ class Slack(Source):
 
 def _event(event_type: str, reading: SlackReading, event: Payload) -> list[Parsed]:
     subject, body = events.said_in(reading)
-    read = _notification(event_type, reading, subject, body)
+    notification = _notification(event_type, reading, subject, body)
     if reading.from_human and not reading.address.partition:
-        return [read, _refused(event_type, "the message does not name its channel and time")]
+        return [
+            notification,
+            _refused(event_type, "the message does not name its channel and time"),
+        ]
     is_about_post = reading.content or event_type.startswith(("message", "reaction_"))
-    return [read if is_about_post else with_facts(read, event, ("type", "event_ts"))]
+    return [
+        notification if is_about_post else with_facts(notification, event, ("type", "event_ts"))
+    ]
 
 
 def _form(kind: str, payload: Payload) -> Notification:
@@ -136,9 +143,9 @@ def _form(kind: str, payload: Payload) -> Notification:
         )
     text = actions.action_text(payload)
     reading = actions.action(payload)
-    found = _notification(kind, reading, events.subject(reading), text)
+    notification = _notification(kind, reading, events.subject(reading), text)
     entries = fields.obj(fields.obj(payload, "view") or payload, "state", "values")
-    return with_facts(found, entries)
+    return with_facts(notification, entries)
 
 
 def _notification(event_type: str, reading: SlackReading, subject: str, body: str) -> Notification:

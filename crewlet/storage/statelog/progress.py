@@ -39,9 +39,8 @@ class Progress:
         self._end = 0  # the log's last sequence as last read; 0 once a delivery is newer than that
         self._end_at_start = 0  # the same when the follower started
         self._empty_through = 0  # the broker has nothing more to deliver up to this sequence
-        self._last_update_s: float | None = (
-            None  # when the last delivery or state of the log arrived
-        )
+        # When the last delivery or state of the log arrived.
+        self._last_update_s: float | None = None
         self._drained = 0.0  # recently applied records; `_drain_s` is the time that they took
         self._drain_s = 0.0
 

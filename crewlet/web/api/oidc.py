@@ -77,9 +77,8 @@ class Provider:
         self._settings = settings
         self._callback = callback
         self._clock = clock
-        self._cached_metadata: tuple[float, Metadata] | None = (
-            None  # when the cache expires, and its content
-        )
+        # When the cache expires, and its content.
+        self._cached_metadata: tuple[float, Metadata] | None = None
 
     async def login_url(self, state: str, nonce: str, verifier: str) -> str:
         async with self._session() as (client, metadata):

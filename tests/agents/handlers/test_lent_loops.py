@@ -171,7 +171,7 @@ def test_a_threads_connection_and_its_open_transaction_end_with_the_turn(tmp_pat
 @pytest.mark.certifies(1721)
 def test_a_task_that_a_turn_leaves_never_runs_in_a_later_one(how, monkeypatch):
     monkeypatch.setattr(
-        "crewlet.common.user_code.loops.CANCEL_S", 0.02 if how == "stubborn" else 60
+        "crewlet.common.user_code.loops.CANCEL_TIMEOUT_S", 0.02 if how == "stubborn" else 60
     )
     steps, tasks = [], []
 
@@ -273,7 +273,7 @@ def test_handlers_that_have_stored_the_same_loop_can_overlap():
 
 
 def test_the_wait_for_a_stored_loop_ends_with_the_remedy(monkeypatch):
-    monkeypatch.setattr("crewlet.common.user_code.loops.BUSY_S", 0)
+    monkeypatch.setattr("crewlet.common.user_code.loops.BUSY_TIMEOUT_S", 0)
     play(noting(loops := []))
     (loop,) = loops
     with pytest.raises(RuntimeError, match="new_event_loop"):
