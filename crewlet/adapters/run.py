@@ -170,16 +170,16 @@ class FrameworkRun:
             for one in logged[self._log.turn_index :]
             if one.get("tool_calls")
         }
-        found = []
-        known = dict[str, Call]()
+        messages = []
+        calls_by_id = dict[str, Call]()
         for one in alternating(request_messages("", logged))[1:]:
             calls = tuple(map(_readable, calls_of(one)))
-            known |= {call.id: call for call in calls}
+            calls_by_id |= {call.id: call for call in calls}
             native = natives.get(calls[0].id) if calls else None
             if one["role"] == "tool":
-                calls = (known[one["tool_call_id"]],)
-            found.append(Message(one["role"], one.get("content") or "", calls, native))
-        return found
+                calls = (calls_by_id[one["tool_call_id"]],)
+            messages.append(Message(one["role"], one.get("content") or "", calls, native))
+        return messages
 
     def raise_if_halted(self) -> None:
         if self.halt is not None:

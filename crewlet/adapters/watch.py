@@ -116,9 +116,9 @@ def install() -> None:
     import openai
 
     clients: tuple[Any, Any] = openai.OpenAI, openai.AsyncOpenAI
-    for client, asking in zip(clients, (_asking, _asking_async), strict=True):
+    for client, asking in zip(clients, (_wrap_request, _wrap_async_request), strict=True):
         client.request = asking(client.request, openai.APIStatusError)
-        client._process_response = _reading(client._process_response)
+        client._process_response = _wrap_process_response(client._process_response)
 
 
 # -- asking for usage -------------------------------------------------------------------
@@ -136,7 +136,7 @@ def _with_usage(options: Any) -> Any:
     return asked
 
 
-def _asking(request: Callable[..., Any], refusal: type[Exception]) -> Callable[..., Any]:
+def _wrap_request(request: Callable[..., Any], refusal: type[Exception]) -> Callable[..., Any]:
     """Wrap the client's `request`, so that a streamed answer includes its token counts.
 
     `refusal` is the error for an HTTP status. If the server refuses the option, the request is sent
@@ -153,7 +153,9 @@ def _asking(request: Callable[..., Any], refusal: type[Exception]) -> Callable[.
     return ask
 
 
-def _asking_async(request: Callable[..., Any], refusal: type[Exception]) -> Callable[..., Any]:
+def _wrap_async_request(
+    request: Callable[..., Any], refusal: type[Exception]
+) -> Callable[..., Any]:
     @wraps(request)
     async def ask(client: Any, cast_to: Any, options: Any, **more: Any) -> Any:
         if (asked := _with_usage(options)) is not None:
@@ -177,7 +179,7 @@ def _unless_option_is_refused(refusal: type[Exception]) -> Iterator[None]:
 # -- reading the answer -----------------------------------------------------------------
 
 
-def _reading(process: Callable[..., Any]) -> Callable[..., Any]:
+def _wrap_process_response(process: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap the client's `_process_response`, so that an `_Answer` sees each watched response."""
 
     @wraps(process)
@@ -212,8 +214,8 @@ class _Answer:
             response.iter_bytes = partial(self._chunks, response.iter_bytes)
             response.aiter_bytes = partial(self._chunks_async, response.aiter_bytes)
         elif response.is_closed:  # else the caller reads the body itself
-            self._note(found := object_in(response.content))
-            self._judge(found)
+            self._note(answer := object_in(response.content))
+            self._judge(answer)
 
     def _chunks(self, read: Callable[..., Iterator[bytes]], *size: Any) -> Iterator[bytes]:
         for chunk in read(*size):
@@ -256,11 +258,11 @@ class _Answer:
             raise NoAnswer("broken", STREAM_ENDED, self._arrival.cut("broken"))
         self._judge(mended(self._assembly.whole()))
 
-    def _judge(self, found: Json) -> None:
-        """Raise if the whole answer `found` is broken, and otherwise report it to the watch."""
-        completion = self._api.read_completion(found)
+    def _judge(self, answer: Json) -> None:
+        """Raise if the whole `answer` is broken, and otherwise report it to the watch."""
+        completion = self._api.read_completion(answer)
         if isinstance(completion, ModelError):
-            if found.get("choices"):  # no framework looks for an error beside a choice's text
+            if answer.get("choices"):  # no framework looks for an error beside a choice's text
                 raise Failed(completion)
             return
         reason = completion.choices[0].finish_reason or ""

@@ -8,10 +8,10 @@ from crewlet.turn import Turn, TurnEvent
 WORK_S: Final = 0.3
 """Seconds that a turn takes; long enough to see the seat working."""
 
-MOST: Final = 60
+MAX_SUBJECT_CHARS: Final = 60
 """Maximum length of a quoted subject, in characters."""
 
-_DONE: Final = (
+_WORDINGS: Final = (
     "looked into {what} and left a note",
     "worked through {what} and wrote down the next step",
     "read {what} and answered it",
@@ -23,23 +23,25 @@ async def work(turn: Turn) -> str:
     """Return a sentence about the turn. The turn id selects its wording."""
     await asyncio.sleep(WORK_S)
     name = turn.seat.name or turn.seat.handle
-    done = _DONE[sum(turn.turn_id.encode()) % len(_DONE)].format(what=_what(turn))
+    done = _WORDINGS[sum(turn.turn_id.encode()) % len(_WORDINGS)].format(
+        what=_describe_events(turn)
+    )
     again = f" (attempt {turn.attempt})" if turn.attempt > 1 else ""
     return f"{name} {done}{again}."
 
 
-def _what(turn: Turn) -> str:
+def _describe_events(turn: Turn) -> str:
     if len(turn.events) > 1:
         senders = sorted({event.sender for event in turn.events if event.sender})
         by = f" from {' and '.join(senders)}" if 0 < len(senders) <= 2 else ""
         return f"{len(turn.events)} messages{by}"
     if not turn.events:
         return "an empty inbox"
-    return _one(turn.events[0])
+    return _describe_event(turn.events[0])
 
 
-def _one(event: TurnEvent) -> str:
+def _describe_event(event: TurnEvent) -> str:
     text = " ".join((event.subject or event.body).split())
-    short = text if len(text) <= MOST else text[: MOST - 1].rstrip() + "…"
+    short = text if len(text) <= MAX_SUBJECT_CHARS else text[: MAX_SUBJECT_CHARS - 1].rstrip() + "…"
     quoted = f"“{short}”" if short else f"a {event.type.replace('_', ' ')}"
     return f"{quoted} from {event.sender}" if event.sender else quoted

@@ -34,12 +34,12 @@ def next_step(asked: ModelRequest, seat: str) -> str | Step | None:
     if "workspace_push" not in asked.tools:
         return _file(PARTS[done], asked.results, seat) if done < len(PARTS) else TEXT
     for part in PARTS:
-        found = re.search(rf"([A-Z]+-\d+)\W+{part.title}", asked.text)
-        if found and part.body in asked.text and TEXT not in asked.text:
+        match = re.search(rf"([A-Z]+-\d+)\W+{part.title}", asked.text)
+        if match and part.body in asked.text and TEXT not in asked.text:
             steps = (
                 Step("workspace_create", {"path": part.path, "text": part.text}),
                 Step("workspace_push", {"message": part.title}),
-                Step("work_update", {"key": found[1], "state": "done"}),
+                Step("work_update", {"key": match[1], "state": "done"}),
             )
             return steps[done] if done < len(steps) else f"I have added {part.path}."
     if f"is done: {PARTS[-1].title}" not in asked.text:
@@ -50,6 +50,6 @@ def next_step(asked: ModelRequest, seat: str) -> str | Step | None:
 
 def _file(part: Part, results: list[str], seat: str) -> Step:
     """File the part, blocked by those that were filed before."""
-    earlier = [found[0] for one in results if (found := re.search(r"[A-Z]+-\d+", one))]
+    earlier = [match[0] for one in results if (match := re.search(r"[A-Z]+-\d+", one))]
     fields = {"title": part.title, "body": part.body, "parent": KEY, "assignee": seat}
     return Step("work_create", {**fields, "blocked_by": earlier})

@@ -45,10 +45,10 @@ async def ran_elsewhere(logs: StateLogService, data: Path) -> bool:
     if Board(data / BOARD).actions() or all(domain.name != TRACKER for domain in logs.domains()):
         return False
     try:
-        found = await logs.read(questions.LIST, queries.Filter(text=DOCS_ITEM), surface="seat")
+        reply = await logs.read(questions.LIST, queries.Filter(text=DOCS_ITEM), surface="seat")
     except CrewletError:
         return False
-    return any(item.title == DOCS_ITEM for item in found.value.items)
+    return any(item.title == DOCS_ITEM for item in reply.value.items)
 
 
 class Relay:

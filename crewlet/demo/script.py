@@ -38,14 +38,14 @@ def next_step(messages: Sequence[Json], offered: Sequence[str]) -> Step:
     A turn on a tracker item follows work_script.py. Any other turn first reads the board, and then
     follows the rule for its seat in `_ROLES`.
     """
-    handle = _found(r"\(handle ([^)]+)\)", messages[0]["content"])
+    handle = _first_group(r"\(handle ([^)]+)\)", messages[0]["content"])
     # A user message directly after a result is a hint of the loop, which the script ignores.
     pairs = pairwise(messages)
     messages = [one for before, one in pairs if (before["role"], one["role"]) != ("tool", "user")]
     mail = next(one["content"] for one in reversed(messages) if one["role"] == "user")
     result = _result_in(messages[-1])
     tool = _latest_tool(messages)
-    if key := _found(r"^Conversation tracker:(\S+)$", mail):
+    if key := _first_group(r"^Conversation tracker:(\S+)$", mail):
         facts = dict(re.findall(r"^(reason|assignee|state): (\S+)$", mail, re.MULTILINE))
         addressed = "All of them are" in mail or "Addressed to you is" in mail
         if facts.get("reason") == "followed" and facts.get("assignee") != handle and not addressed:
@@ -74,7 +74,7 @@ def _triage(seen: DemoState) -> Step:
             return _board("add_comment", number=number, text="@visitor this is fixed. Thank you!")
         return reply(f"#{number} is closed, and its author knows.")
     if not issue["labels"]:
-        if not _has(seen.mail, types.A2A_MESSAGE):
+        if not _has_event(seen.mail, types.A2A_MESSAGE):
             brief = "Do our docs promise that the site works on phones?"
             return Step("a2a_ask", {"handle": "writer", "brief": brief})
         return _board("add_label", number=number, label="bug")
@@ -82,7 +82,7 @@ def _triage(seen: DemoState) -> Step:
         return _board("add_comment", number=number, text="Thanks! Phones are supported: a bug.")
     if not issue["assignee"]:
         return _board("assign", number=number, login="octo-dev")
-    if _has(seen.mail, types.A2A_MESSAGE) and "work_create" in seen.offered:
+    if _has_event(seen.mail, types.A2A_MESSAGE) and "work_create" in seen.offered:
         body = f"Issue #{number} shows that our promise about phones is hard to find."
         return Step("work_create", {"title": DOCS_ITEM, "body": body, "assignee": "writer"})
     return reply(f"#{number} is a bug, and dev has it.")
@@ -116,9 +116,9 @@ def _dev(seen: DemoState) -> Step:
 
 def _after_merge(mail: str, issue: Json, pull: Json) -> str:
     """Return dev's reply to one of three wakes: the merge, the closed issue or a comment."""
-    if _found(r"^Conversation \S+#(\d+)$", mail) == str(pull["number"]):
+    if _first_group(r"^Conversation \S+#(\d+)$", mail) == str(pull["number"]):
         return "My fix is in."
-    if _found(r"^event_type: (issue_comment)", mail):
+    if _first_group(r"^event_type: (issue_comment)", mail):
         return "Triage has told the visitor, so nothing is left for me."
     return f"My work on #{issue['number']} has ended."
 
@@ -128,7 +128,7 @@ def _qa(seen: DemoState) -> Step:
     if (pull := seen.pull) is None:
         return reply("There is nothing to review.")
     number = pull["number"]
-    if pull["state"] == "merged" and not _has(seen.mail, types.RUN_COMPLETED):
+    if pull["state"] == "merged" and not _has_event(seen.mail, types.RUN_COMPLETED):
         return reply("Nothing is left to review.")
     if pull["state"] == "merged" or pull["review"] == "changes_requested":
         return reply(f"{_state(pull)}.")
@@ -136,7 +136,7 @@ def _qa(seen: DemoState) -> Step:
         tested = TEST in pull["files"]
         text = "Fixed and tested." if tested else "The CSS is right. Please add a test."
         return _board("review", number=number, approve=tested, text=text)
-    if _has(seen.mail, types.TASK_ASSIGNED):
+    if _has_event(seen.mail, types.TASK_ASSIGNED):
         return _board("merge", number=number)
     return reply(f"#{number} stays open. `crewlet send qa merge` makes me ask for its merge.")
 
@@ -151,14 +151,14 @@ _ROLES: Final[dict[str, Callable[[DemoState], Step]]] = {
 
 def _is_for_script(handle: str, mail: str, items: Sequence[Json]) -> bool:
     """Whether the mail belongs to the demo's story, and is not something that a user made up."""
-    if _has(mail, types.TASK_ASSIGNED):
+    if _has_event(mail, types.TASK_ASSIGNED):
         return handle == "qa" and "merge" in _text_of(mail).lower()
-    if _has(mail, types.A2A_REQUEST):
+    if _has_event(mail, types.A2A_REQUEST):
         return handle == "writer" and "phones" in mail
-    number = _found(r"^Conversation github:octo/site#(\d+)$", mail)
+    number = _first_group(r"^Conversation github:octo/site#(\d+)$", mail)
     follows_up = (types.A2A_MESSAGE, types.RUN_COMPLETED, types.RUN_FAILED)
     return any(str(item["number"]) == number for item in items) or any(
-        _has(mail, kind) for kind in follows_up
+        _has_event(mail, kind) for kind in follows_up
     )
 
 
@@ -193,17 +193,17 @@ def _result_in(message: Json) -> Json | None:
     return result
 
 
-def _has(mail: str, event_type: str) -> bool:
+def _has_event(mail: str, event_type: str) -> bool:
     """Whether the mail contains an event of this type."""
-    return bool(_found(rf"^## ({TITLES.get(event_type, event_type)})\b", mail))
+    return bool(_first_group(rf"^## ({TITLES.get(event_type, event_type)})\b", mail))
 
 
 def _text_of(mail: str) -> str:
     """Return the last paragraph of the mail."""
-    return mail.removesuffix(_found(r"(\n</data-\w+>)\Z", mail)).rpartition("\n\n")[2]
+    return mail.removesuffix(_first_group(r"(\n</data-\w+>)\Z", mail)).rpartition("\n\n")[2]
 
 
-def _found(pattern: str, text: str) -> str:
+def _first_group(pattern: str, text: str) -> str:
     """Return the first group of the pattern's first match, or ''."""
     match = re.search(pattern, text, re.MULTILINE)
     return match[1] if match else ""

@@ -90,10 +90,10 @@ def simulate_company(
         raise ValueError(f"minutes={minutes!r} must be a positive, finite number")
     workload = Workload(texts, {} if signals is None else signals, results)
     named = check_invariants({} if invariants is None else invariants)
-    given, folder = loaded(file)
-    if not given.agents():
-        raise ConfigError(f"{given.name} has no agent to simulate")
-    campaign = _Campaign(given, folder, workload, minutes * 60.0, tools or {}, named)
+    original, folder = loaded(file)
+    if not original.agents():
+        raise ConfigError(f"{original.name} has no agent to simulate")
+    campaign = _Campaign(original, folder, workload, minutes * 60.0, tools or {}, named)
     with quiet():
         for seed in seeds:
             campaign.add(seed, compare=compare)
@@ -105,7 +105,7 @@ class _Campaign:
 
     def __init__(
         self,
-        given: Company,
+        original: Company,
         folder: Path | None,
         workload: Workload,
         seconds: float,
@@ -117,14 +117,14 @@ class _Campaign:
                 return isinstance(load(spec.python, folder), Adapter)
             return not (spec.agent or spec.openai)
 
-        company = offline(given, is_replaced)
+        company = offline(original, is_replaced)
         specs = {seat.handle: company.handler_of(seat) for seat in company.agents()}
         python = {handle: spec.python for handle, spec in specs.items() if spec and spec.python}
         threaded = [handle for handle, name in python.items() if not is_async(load(name, folder))]
         self._setup = Setup(
             company=company, workload=workload, seconds=seconds, folder=folder, threaded=threaded
         )
-        self._functions = FunctionTools(given, tools)
+        self._functions = FunctionTools(original, tools)
         self._invariants = invariants
         self._reference: Reference | None = None
         self._durable: set[str] = set()

@@ -112,7 +112,7 @@ def session_steps(
     Time passes by up to `within_s`, and an answer takes up to a tenth of that.
     """
     length = st.floats(0.0, within_s, allow_nan=False).map(lambda s: round(s, 3))
-    made: dict[type, st.SearchStrategy[steps.SessionStep]] = {
+    by_kind: dict[type, st.SearchStrategy[steps.SessionStep]] = {
         steps.Passed: st.builds(steps.Passed, by_s=length),
         steps.Stopped: st.builds(steps.Stopped, by_s=length),
         steps.Applied: st.just(steps.Applied()),
@@ -120,7 +120,7 @@ def session_steps(
         steps.Unheard: st.builds(steps.Unheard, applied=st.booleans()),
         steps.Rivalled: st.builds(steps.Rivalled, row=leases(NODE + node)),
     }
-    return st.one_of([made[kind] for kind in kinds])
+    return st.one_of([by_kind[kind] for kind in kinds])
 
 
 def session_plans(
@@ -205,7 +205,7 @@ def fleet_steps(
 ) -> st.SearchStrategy[steps.FleetStep]:
     """One step of a fleet: a change to a node, an operator's move, or a node's decision."""
     ids = node_ids(nodes)
-    made: dict[type, st.SearchStrategy[steps.FleetStep]] = {
+    by_kind: dict[type, st.SearchStrategy[steps.FleetStep]] = {
         steps.Joined: st.builds(steps.Joined, node=ids, labels=labels()),
         steps.Died: st.builds(steps.Died, node=ids),
         steps.Closed: st.builds(steps.Closed, node=ids),
@@ -215,7 +215,7 @@ def fleet_steps(
         steps.Heard: st.builds(steps.Heard, node=ids),
         steps.Turned: st.builds(steps.Turned, node=ids),
     }
-    return st.one_of([made[kind] for kind in kinds])
+    return st.one_of([by_kind[kind] for kind in kinds])
 
 
 def fleet_plans(

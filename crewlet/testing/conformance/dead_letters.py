@@ -109,7 +109,7 @@ async def a_letter_outlives_the_client_that_stored_it(harness: Harness) -> None:
     await box.client.settle([(one, Dead("kept")) for one in await box.take(1)])
     await box.client.stop()
     peer = await harness.client()
-    assert [letter.body for letter in await _of(peer, box)] == [b"a"]
+    assert [letter.body for letter in await _letters_seen_by(peer, box)] == [b"a"]
 
 
 @CASES.case(23)
@@ -130,9 +130,9 @@ async def the_stream_of_events_shows_no_poison(harness: Harness) -> None:
 
 async def _letters(box: Seat) -> list[DeadLetter]:
     """The dead letters of this mailbox, newest first."""
-    return await _of(box.client, box)
+    return await _letters_seen_by(box.client, box)
 
 
-async def _of(client: CompanyBroker, box: Seat) -> list[DeadLetter]:
+async def _letters_seen_by(client: CompanyBroker, box: Seat) -> list[DeadLetter]:
     letters = await client.dead_letters(1000)
     return [letter for letter in letters if letter.mailbox == box.mailbox]

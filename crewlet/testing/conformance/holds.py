@@ -59,11 +59,11 @@ async def a_recall_that_races_mail_returns_what_was_sent(harness: Harness) -> No
     box = await seat(harness)
     wanted = [f"{n:02}" for n in range(ROUNDS)]
     seen: list[Delivery] = []
-    for turns, body in enumerate(wanted):
+    for iterations, body in enumerate(wanted):
         fetch = asyncio.create_task(box.fetch())
         await pass_time(0.002)
         sending = asyncio.create_task(box.send(body))
-        await _turns(turns)
+        await _loop_iterations(iterations)
         await box.client.recall(box.attachment)
         await sending
         some = await fetch or await box.fetch()
@@ -78,15 +78,15 @@ async def a_recall_that_races_mail_returns_what_was_sent(harness: Harness) -> No
 async def a_cancelled_fetch_strands_nothing(harness: Harness) -> None:
     """If a fetch is cancelled while a message is on its way, the next fetch gets it at once."""
     box = await seat(harness)
-    for turns in range(ROUNDS):
+    for iterations in range(ROUNDS):
         fetch = asyncio.create_task(box.fetch())
         await pass_time(0.002)
-        sending = asyncio.create_task(box.send(f"{turns:02}"))
-        await _turns(turns)
+        sending = asyncio.create_task(box.send(f"{iterations:02}"))
+        await _loop_iterations(iterations)
         fetch.cancel()
         await sending
         some = await _result(fetch) or await box.take(1)
-        assert bodies(some) == [f"{turns:02}"]
+        assert bodies(some) == [f"{iterations:02}"]
         assert counts(some) in ([1], [2])
         await box.done(some)
     await settled_to(box.client, box.mailbox, waiting=0, held=0)
@@ -112,12 +112,12 @@ async def a_release_ends_the_fetch_and_keeps_the_mail(harness: Harness) -> None:
 @CASES.case(35, 39)
 async def a_release_that_races_mail_hands_it_back_in_order(harness: Harness) -> None:
     box = await seat(harness)
-    for turns in range(ROUNDS):
+    for iterations in range(ROUNDS):
         fetch = asyncio.create_task(box.fetch())
         await pass_time(0.002)
-        wanted = [f"{turns:02}-a", f"{turns:02}-b"]
+        wanted = [f"{iterations:02}-a", f"{iterations:02}-b"]
         sending = asyncio.create_task(box.send(*wanted))
-        await _turns(turns)
+        await _loop_iterations(iterations)
         await box.client.release(box.attachment)
         some = list(await fetch)
         await sending
@@ -204,7 +204,7 @@ async def reclaim_of_a_mailbox_that_owes_nothing_is_zero(harness: Harness) -> No
     assert (bodies(taken), counts(taken)) == (["b"], [1])
 
 
-async def _turns(number: int) -> None:
+async def _loop_iterations(number: int) -> None:
     """Yield `number` times, so that a race falls differently in each round."""
     for _ in range(number):
         await asyncio.sleep(0)

@@ -157,8 +157,8 @@ async def a_crash_before_any_turn_costs_no_delivery(harness: Harness) -> None:
 async def turns_that_crashed_repeatedly_run_one_at_a_time(harness: Harness) -> None:
     first = await seat(harness)
     one = await _crashed(harness, first)
-    two = await _crashed(harness, await _beside(harness, first))
-    healthy = await _beside(harness, first)
+    two = await _crashed(harness, await _seat_on_same_client(harness, first))
+    healthy = await _seat_on_same_client(harness, first)
     await healthy.send("healthy")
     running = await one.take(1)
     waiting = await two.take(1)
@@ -178,7 +178,7 @@ async def turns_that_crashed_repeatedly_run_one_at_a_time(harness: Harness) -> N
 async def an_isolated_turn_that_crashes_does_not_repeat_the_one_before(harness: Harness) -> None:
     first = await seat(harness)
     good = await _crashed(harness, first)
-    poison = await _crashed(harness, await _beside(harness, first))
+    poison = await _crashed(harness, await _seat_on_same_client(harness, first))
     running = await good.take(1)
     waiting = await poison.take(1)
     await good.begin(running)
@@ -195,7 +195,7 @@ async def an_isolated_turn_that_crashes_does_not_repeat_the_one_before(harness: 
 async def an_abandoned_turn_does_not_block_the_next_isolated_one(harness: Harness) -> None:
     first = await seat(harness)
     one = await _crashed(harness, first)
-    two = await _crashed(harness, await _beside(harness, first))
+    two = await _crashed(harness, await _seat_on_same_client(harness, first))
     await one.begin(await one.take(1))
     blocked = asyncio.create_task(two.begin(await two.take(1)))
     await pass_time(0.01)
@@ -261,7 +261,7 @@ async def _attach(harness: Harness, box: Seat) -> Seat:
     return Seat(box.client, box.mailbox, await box.client.attach(box.mailbox, next_epoch(harness)))
 
 
-async def _beside(harness: Harness, box: Seat) -> Seat:
+async def _seat_on_same_client(harness: Harness, box: Seat) -> Seat:
     """A new seat on the same client."""
     return await seat(harness, client=box.client)
 

@@ -15,7 +15,7 @@ from crewlet.testing.conformance.queue.case import Table
 CASES: Final = Table()
 
 
-def _says(text: str) -> Callable[[bytes], Awaitable[bytes]]:
+def _responder(text: str) -> Callable[[bytes], Awaitable[bytes]]:
     async def answer(question: bytes) -> bytes:
         return text.encode() + question
 
@@ -28,9 +28,9 @@ async def a_question_reaches_everybody_who_serves_it(bench: Bench) -> None:
     one = await bench.queue()
     two = await bench.queue()
     name = bench.name()
-    await one.serve(name, _says("a"))
-    await two.serve(name, _says("b"))
-    await two.serve(f"{name}-other", _says("c"))
+    await one.serve(name, _responder("a"))
+    await two.serve(name, _responder("b"))
+    await two.serve(f"{name}-other", _responder("c"))
     for asker in (one, two):
         answers = await asker.ask(name, b"?", wanted=2, within_s=SOON_S)
         assert sorted(answers) == [b"a?", b"b?"]
@@ -42,7 +42,7 @@ async def fewer_answers_than_wanted_are_no_error(bench: Bench) -> None:
     queue = await bench.queue()
     name = bench.name()
     assert list(await queue.ask(name, b"?", wanted=3, within_s=0.2)) == []
-    await queue.serve(name, _says("a"))
+    await queue.serve(name, _responder("a"))
     began = now()
     within_s = 0.4 + bench.slack_s
     assert list(await queue.ask(name, b"?", wanted=3, within_s=within_s)) == [b"a?"]
@@ -55,11 +55,11 @@ async def a_slow_answer_blocks_nobody(bench: Bench) -> None:
     one = await bench.queue()
     two = await bench.queue()
     name = bench.name()
-    stands = asyncio.Event()
+    release = asyncio.Event()
 
     async def slow(question: bytes) -> bytes:
         if question == b"slow":
-            await stands.wait()
+            await release.wait()
         return b"slow:" + question
 
     await one.serve(name, slow)
@@ -67,9 +67,9 @@ async def a_slow_answer_blocks_nobody(bench: Bench) -> None:
     await bench.silence()
     assert not first.done()
     assert list(await two.ask(name, b"next", within_s=SOON_S)) == [b"slow:next"]
-    await two.serve(name, _says("quick"))
+    await two.serve(name, _responder("quick"))
     assert list(await one.ask(name, b"slow", within_s=SOON_S)) == [b"quickslow"]
-    stands.set()
+    release.set()
     assert list(await first) == [b"slow:slow"]
 
 
@@ -85,7 +85,7 @@ async def an_answer_that_fails_is_no_answer(bench: Bench) -> None:
         return b"well"
 
     await queue.serve(name, fail)
-    await queue.serve(name, _says("a"))
+    await queue.serve(name, _responder("a"))
     answers = await queue.ask(name, b"fail", wanted=2, within_s=0.4 + bench.slack_s)
     assert list(answers) == [b"afail"]
     assert len(await queue.ask(name, b"?", wanted=2, within_s=SOON_S)) == 2
@@ -120,11 +120,11 @@ async def closing_waits_for_answers_under_way(bench: Bench) -> None:
     two = await bench.queue()
     name = bench.name()
     begun = asyncio.Event()
-    stands = asyncio.Event()
+    release = asyncio.Event()
 
     async def slow(question: bytes) -> bytes:
         begun.set()
-        await stands.wait()
+        await release.wait()
         return question
 
     serving = await one.serve(name, slow)
@@ -134,7 +134,7 @@ async def closing_waits_for_answers_under_way(bench: Bench) -> None:
     closing = asyncio.create_task(serving.close())
     await bench.silence()
     assert not closing.done()
-    stands.set()
+    release.set()
     await closing
     assert list(await asking) == [b"?"]
     assert list(await two.ask(name, b"?", within_s=0.2)) == []

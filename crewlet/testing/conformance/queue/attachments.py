@@ -116,22 +116,22 @@ async def no_handler_starts_after_a_detach(bench: Bench) -> None:
     """However a message and the detach race, the next reader gets the message."""
     box = await bench.mailbox()
     reader = Reader()
-    for turns in range(ROUNDS):
+    for iterations in range(ROUNDS):
         mine = MailboxFixture(bench, box.queue, box.mailbox)
         await mine.subscribe(reader)
-        sending = asyncio.create_task(box.send(f"{turns:02}"))
-        for _ in range(turns):
+        sending = asyncio.create_task(box.send(f"{iterations:02}"))
+        for _ in range(iterations):
             await asyncio.sleep(0)
         await mine.queue.detach(*mine.pair)
         begun = len(reader.calls)
         await sending
         for _ in range(ROUNDS):
             await asyncio.sleep(0)
-        assert len(reader.calls) == begun, f"a handler started after the detach ({turns})"
+        assert len(reader.calls) == begun, f"a handler started after the detach ({iterations})"
     await box.subscribe(reader)
-    await reader.until(*(f"{turns:02}" for turns in range(ROUNDS)))
+    await reader.until(*(f"{iterations:02}" for iterations in range(ROUNDS)))
     await box.emptied()
-    assert sorted(reader.names) == [f"{turns:02}" for turns in range(ROUNDS)]
+    assert sorted(reader.names) == [f"{iterations:02}" for iterations in range(ROUNDS)]
 
 
 @CASES.case(65, 136)
@@ -139,11 +139,11 @@ async def no_handler_starts_after_a_brake(bench: Bench) -> None:
     """A hold or a quiesce applies once the call returns, however it races a message."""
     box = await bench.mailbox()
     reader = await box.subscribe()
-    for turns in range(ROUNDS):
-        sending = asyncio.create_task(box.send(f"{turns:02}"))
-        for _ in range(turns):
+    for iterations in range(ROUNDS):
+        sending = asyncio.create_task(box.send(f"{iterations:02}"))
+        for _ in range(iterations):
             await asyncio.sleep(0)
-        if turns % 2:
+        if iterations % 2:
             await box.queue.hold(*box.pair, "run")
         else:
             await box.queue.quiesce(*box.pair)
@@ -151,12 +151,14 @@ async def no_handler_starts_after_a_brake(bench: Bench) -> None:
         await sending
         for _ in range(ROUNDS):
             await asyncio.sleep(0)
-        assert len(reader.calls) == begun, f"a handler started after the hold or quiesce ({turns})"
+        assert len(reader.calls) == begun, (
+            f"a handler started after the hold or quiesce ({iterations})"
+        )
         await box.queue.lift(*box.pair, "run")
         await box.queue.unquiesce(*box.pair)
-        await reader.until(f"{turns:02}")
+        await reader.until(f"{iterations:02}")
     await box.emptied()
-    assert reader.names == [f"{turns:02}" for turns in range(ROUNDS)]
+    assert reader.names == [f"{iterations:02}" for iterations in range(ROUNDS)]
 
 
 @CASES.case(65, 66)

@@ -84,14 +84,14 @@ async def distinct_pairs_never_share_a_subscription(bench: Bench) -> None:
     name = bench.name()
     topic = topics.event(f"{name}.x")
     dotted = MailboxFixture(bench, queue, Mailbox(topic, f"{name}.y"))
-    scored = MailboxFixture(bench, queue, Mailbox(topic, f"{name}_y"))
+    underscored = MailboxFixture(bench, queue, Mailbox(topic, f"{name}_y"))
     first = await dotted.subscribe()
-    second = await scored.subscribe()
+    second = await underscored.subscribe()
     await dotted.send("a")
     await first.until("a")
     await second.until("a")
     assert await queue.delete(*dotted.pair) is True
-    await scored.flows(second)
+    await underscored.flows(second)
     assert first.names == ["a"]
 
 

@@ -73,10 +73,10 @@ async def a_pause_that_crosses_an_attachment_pauses_it(bench: Bench) -> None:
     """The pause applies at whichever step of a subscription it arrives."""
     box = await bench.mailbox()
     readers = [Reader() for _ in range(ROUNDS)]
-    for turns, reader in enumerate(readers):
+    for iterations, reader in enumerate(readers):
         mine = MailboxFixture(bench, await bench.queue(), box.mailbox)
         attaching = asyncio.create_task(mine.subscribe(reader))
-        for _ in range(turns):
+        for _ in range(iterations):
             await asyncio.sleep(0)
         await mine.queue.pause_delivery()
         await attaching
@@ -92,10 +92,10 @@ async def a_pause_that_crosses_an_attachment_pauses_it(bench: Bench) -> None:
 async def a_message_that_races_a_pause_reaches_the_next_reader(bench: Bench) -> None:
     """A paused reader may have fetched and requeued it. It does not wait for the ack window."""
     box = await bench.mailbox()
-    for turns in range(ROUNDS):
+    for iterations in range(ROUNDS):
         mine = MailboxFixture(bench, await bench.queue(), box.mailbox)
         await mine.subscribe(Reader())
-        for _ in range(turns):
+        for _ in range(iterations):
             await asyncio.sleep(0)
         await mine.queue.pause_delivery()
     await box.send("a")
@@ -156,11 +156,11 @@ async def wait_for_handlers_counts_those_that_run(bench: Bench) -> None:
 async def a_handler_that_starts_during_a_drain_is_waited_for(bench: Bench) -> None:
     """However a message and the pause race, no handler runs or starts once the wait returns 0."""
     box = await bench.mailbox()
-    for turns in range(ROUNDS):
+    for iterations in range(ROUNDS):
         mine = MailboxFixture(bench, await bench.queue(), box.mailbox)
         reader = await mine.subscribe()
-        sending = asyncio.create_task(box.send(f"{turns:02}"))
-        for _ in range(turns):
+        sending = asyncio.create_task(box.send(f"{iterations:02}"))
+        for _ in range(iterations):
             await asyncio.sleep(0)
         await mine.queue.pause_delivery()
         assert await mine.queue.wait_for_handlers(5.0) == 0

@@ -106,21 +106,21 @@ async def a_hold_may_be_taken_before_anything_attaches(bench: Bench) -> None:
 async def a_hold_that_crosses_an_attachment_holds(bench: Bench) -> None:
     """At whichever step of a subscription the hold is taken, it applies and can be lifted."""
     queue = await bench.queue()
-    desks = [MailboxFixture(bench, queue, topics.inbox_of(bench.name())) for _ in range(ROUNDS)]
-    readers = [Reader() for _ in desks]
-    for turns, (box, reader) in enumerate(zip(desks, readers, strict=True)):
+    mailboxes = [MailboxFixture(bench, queue, topics.inbox_of(bench.name())) for _ in range(ROUNDS)]
+    readers = [Reader() for _ in mailboxes]
+    for iterations, (box, reader) in enumerate(zip(mailboxes, readers, strict=True)):
         await queue.hold(*box.pair, "recovered")
         attaching = asyncio.create_task(box.subscribe(reader))
-        for _ in range(turns):
+        for _ in range(iterations):
             await asyncio.sleep(0)
         assert await queue.hold(*box.pair, "run") is True
         assert await queue.lift(*box.pair, "recovered") is True
         await attaching
-    for box in desks:
+    for box in mailboxes:
         await box.send("a")
     await bench.silence()
     assert [reader.names for reader in readers] == [[] for _ in readers]
-    for box, reader in zip(desks, readers, strict=True):
+    for box, reader in zip(mailboxes, readers, strict=True):
         assert await queue.lift(*box.pair, "run") is True
         await reader.until("a")
 
