@@ -9,10 +9,12 @@ notes a CRC-32 of each file while the server runs, and hashes only what that doe
 also tells which byte has changed. See docs/internals/adr/0050.
 """
 
+import glob
 import os
 import threading
 import time
 import zlib
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -124,12 +126,10 @@ class StoreCheck:
         with self._lock, suppress(OSError):  # without it, the next check only takes longer
             if not self._has_passed:
                 return
-            patterns = ("*/**/*",) if is_stopped else ("*/msgs/*.blk", "*/meta.*")
             sums = {}
-            for path in (path for pattern in patterns for path in self._files(pattern)):
+            for name in map(self._name, self._files("*/**/*")) if is_stopped else self._followed():
                 with suppress(FileNotFoundError):
-                    if is_stopped or _is_followed(path.name):
-                        sums[self._name(path)] = self._sum_of(path)
+                    sums[name] = self._sum_of(name)
             if sums != self._sums:
                 self._sums = sums
                 self._save(durable=False)
@@ -261,17 +261,29 @@ class StoreCheck:
 
     # -- the CRCs -------------------------------------------------------------------------
 
-    def _sum_of(self, path: Path) -> _Sum:
-        known = self._sums.get(self._name(path))
-        with path.open("rb") as file:
+    def _followed(self) -> Iterator[str]:
+        """Yield the names of the files that are noted while the server runs.
+
+        With a Path for each file, this would be half of an idle node's work.
+        """
+        for stream in glob.iglob(f"{_STREAMS}/*/", root_dir=self._folder):  # noqa: PTH207
+            yield from (stream + name for name in _SETTINGS)
+            with suppress(FileNotFoundError):
+                blocks = os.listdir(f"{self._folder}/{stream}msgs")  # noqa: PTH208
+                yield from (f"{stream}msgs/{name}" for name in blocks if name.endswith(".blk"))
+
+    def _sum_of(self, name: str) -> _Sum:
+        known = self._sums.get(name)
+        stat = os.stat(f"{self._folder}/{name}")  # noqa: PTH116
+        now = stat.st_size, stat.st_ino, stat.st_mtime_ns
+        if known is not None and now == (known.size, known.inode, known.changed_ns):
+            return known
+        with (self._folder / name).open("rb") as file:
             stat = os.fstat(file.fileno())
-            now = stat.st_size, stat.st_ino, stat.st_mtime_ns
-            if known is not None and now == (known.size, known.inode, known.changed_ns):
-                return known
             data = file.read()
         # The server appends to a block or replaces it. A change in place is damage, which the next
         # check must still find.
-        if known is not None and known.inode == stat.st_ino and path.suffix == ".blk":
+        if known is not None and known.inode == stat.st_ino and name.endswith(".blk"):
             ends_alike = zlib.crc32(data[: known.size][-8:]) == known.ending
             if ends_alike and not known.covers(data):
                 return known
