@@ -21,8 +21,7 @@ import nats
 import psutil
 from msgspec import structs
 
-from actors.consumer.leased_mailbox import MOST_PURGE_ROUNDS
-from actors.consumer.leased_remover import REMOVE_EVERY_S
+from actors.consumer.leased_remover import MOST_PURGE_ROUNDS, REMOVE_EVERY_S
 from benchmarks import load, syncs
 from benchmarks.cluster import open_servers
 from benchmarks.hooks import Webhooks

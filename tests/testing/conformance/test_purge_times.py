@@ -3,15 +3,16 @@
 import asyncio
 from collections import Counter
 
+from actors.consumer.leased_remover import PURGES_A_ROUND
 from actors.delivery import Done
 from actors.system import run_virtual
 from crewlet import topics
 from crewlet.broker.memory import MemoryBroker
 
-SEATS = 20
+SEATS = PURGES_A_ROUND - 1
 
 
-def test_seats_that_are_busy_together_purge_once_a_second_at_different_moments():
+def test_a_few_seats_that_are_busy_together_purge_once_a_second_at_different_moments():
     times = []
 
     async def work(client, mailbox):
@@ -38,4 +39,4 @@ def test_seats_that_are_busy_together_purge_once_a_second_at_different_moments()
     run_virtual(main)
     by_moment = Counter(round(time, 2) for time in times if 1.5 <= time < 2.5)
     assert by_moment.total() == SEATS
-    assert max(by_moment.values()) <= 3
+    assert max(by_moment.values()) <= 2
