@@ -97,7 +97,7 @@ def sealed(text):
 
 def unsealed(signature):
     try:
-        return base64.urlsafe_b64decode(signature)[3:].decode()
+        return base64.b64decode(signature.replace("-", "+").replace("_", "/"))[3:].decode()
     except ValueError:
         return ""
 
