@@ -53,7 +53,7 @@ def test_a_command_names_the_items_that_it_holds_or_frees(crew):
 
     rows = {line.split()[0]: line for line in crew.run("work", "ls").splitlines()}
     assert "by itself: automerge of " in rows[goal]
-    assert "will ask: " in rows[first] and f"wrote on {first}" in rows[first]
+    assert "will ask: " in rows[first] and f"made a change on {first}" in rows[first]
     assert "held: " in rows[second] and "refused it" in rows[second]
     assert "has said no to this work" in crew.run("work", "show", second)
 

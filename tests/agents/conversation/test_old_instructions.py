@@ -20,7 +20,7 @@ ANSWERED = "were answered in earlier turns"
 @pytest.mark.certifies(2201)
 @pytest.mark.parametrize(
     ("field", "name"),
-    [("body", "description"), pytest.param("title", "title", metas=pytest.mark.slow)],
+    [("body", "description"), pytest.param("title", "title", marks=pytest.mark.slow)],
 )
 def test_after_a_persons_edit_the_earlier_text_no_longer_holds(field, name):
     async def test(talk):

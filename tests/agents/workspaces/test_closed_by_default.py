@@ -163,6 +163,7 @@ def company(handler, workspace):
 )
 def test_the_edit_that_a_held_seat_names_lets_it_run(handler, keys, monkeypatch):
     monkeypatch.setattr(sandbox, "why_unavailable", lambda: "bwrap is not on the PATH")
+    monkeypatch.setenv("PATH", "")
     spec = parse_company(company(handler, keys)).workspaces.get("dev", WorkspaceSpec())
     with pytest.raises(SeatBlocked) as held:
         has_sandbox(spec)

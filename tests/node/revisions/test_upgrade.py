@@ -12,7 +12,7 @@ from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.upgrade import Upgrade
 from crewlet.company import parse_company
 from crewlet.node.revisions.revision import Revision, digest_of, encoded
-from crewlet.node.revisions.store import Revisions
+from crewlet.node.revisions.store import Revisions, _key
 from crewlet.node.revisions.upgrade import REPLACE_SANDBOX_AUTO
 
 STORED = """\
@@ -45,8 +45,8 @@ def test_a_revision_with_sandbox_auto_opens_under_the_default(line_end):
     async def migrated():
         broker = MemoryBroker().client("n")
         await broker.start()
-        await broker.store.put(CONFIG, "past.1", encoded(stored))
-        await broker.store.put(CONFIG, "past.2", b"damaged")
+        await broker.store.put(CONFIG, f"past.{_key(1)}", encoded(stored))
+        await broker.store.put(CONFIG, f"past.{_key(2)}", b"damaged")
         await broker.store.put(CONFIG, "active", encoded(replace(stored, number=3)))
         await REPLACE_SANDBOX_AUTO.run(Upgrade(broker, SystemClock(), StreamSettings()))
         return await Revisions(broker.store).get(1), await Revisions(broker.store).get(3)

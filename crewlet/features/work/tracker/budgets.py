@@ -56,8 +56,8 @@ def parts_cost(tables: Tables, item_id: str) -> float:
 def has_guessed_cost(tables: Tables, item_id: str) -> bool:
     """Whether a turn on the item, or on one of its parts, had a guessed price."""
     sql = (
-        f"{PARTS} SELECT 1 FROM (SELECT id FROM part UNION ALL SELECT ?) CROSS JOIN tag"  # noqa: S608
-        " ON tag.item = id AND kind = ? LIMIT 1"
+        f"{PARTS} SELECT 1 FROM (SELECT id FROM part UNION ALL SELECT ?)"  # noqa: S608
+        " CROSS JOIN tag ON tag.item = id AND kind = ? LIMIT 1"
     )
     return tables.one(sql, (item_id, item_id, GUESSED)) is not None
 

@@ -108,7 +108,9 @@ def test_a_new_request_for_a_review_replaces_only_an_approval(verdict, stands):
 )
 def test_an_approval_that_ends_before_it_has_counted_is_past(later, ended):
     listed = [post(id, "ada", "", id, state=state) for id, state in enumerate(["APPROVED", later])]
-    people = SimpleNamespace(standing=AsyncMock(return_value="writer"), is_disabled=lambda _: False)
+    people = SimpleNamespace(
+        access_of=AsyncMock(return_value="writer"), is_disabled=lambda _: False
+    )
     row = SimpleNamespace(pull=Pull())
     past = run_virtual(lambda: _past_approvals(people, row, listed, Forge.verdicts_in(listed)))
     assert [one.id for one in past] == ended
