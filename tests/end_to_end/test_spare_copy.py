@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 
 from actors.admin import CallFailed, NoAnswer
-from crewlet.features.monitoring.alarms.absences import AFTER_S, LOOK_S
+from crewlet.features.monitoring.alarms.absences import ALARM_AFTER_S, POLL_S
 from tests.end_to_end.example_fleet import ALL, fleet  # noqa: F401
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(1200)]
@@ -27,7 +27,7 @@ def answers(node, seconds):
 
 
 def only_alarm(node, about):
-    for rows in answers(node, 2 * AFTER_S):
+    for rows in answers(node, 2 * ALARM_AFTER_S):
         if any(LACKS in one["text"] and one["node"] == about for one in rows):
             break
     (alarm,) = rows
@@ -36,7 +36,7 @@ def only_alarm(node, about):
 
 
 def check_quiet(node):
-    for rows in answers(node, AFTER_S + 2 * LOOK_S):
+    for rows in answers(node, ALARM_AFTER_S + 2 * POLL_S):
         assert LACKS not in str(rows)
     assert node.call("alarms") == []
 
@@ -72,10 +72,10 @@ def test_a_stopped_member_is_missed_and_a_rolling_restart_is_not(fleet):
     assert "with the id that it had" in only_alarm(fleet.nodes[1], "node-3")["fix"]
     fleet.data(3).rename(fleet.folder / "lost")
     fleet.start(3)
-    assert [] in answers(fleet.nodes[1], AFTER_S)
+    assert [] in answers(fleet.nodes[1], ALARM_AFTER_S)
     for n, other in ((1, 2), (2, 3), (3, 1)):
         fleet.stop(n)
-        assert LACKS not in str(list(answers(fleet.nodes[other], LOOK_S)))
+        assert LACKS not in str(list(answers(fleet.nodes[other], POLL_S)))
         fleet.start(n)
         fleet.settle(n)
     check_quiet(fleet.nodes[1])

@@ -18,7 +18,7 @@ from crewlet.events import Trace, types
 from crewlet.events.phases import Round
 from crewlet.features.spending.budgets import BudgetExhausted, Budgets, Remaining
 from crewlet.features.spending.budgets.account import (
-    KEPT,
+    KEEP_ENDED_FOR,
     Account,
     AccountReservation,
     ItemBudget,
@@ -262,10 +262,10 @@ def reservation_of(amount, **more):
     [
         (-SECOND, None, (0, 7), (0, 7), 1),
         (0 * SECOND, None, (7, 0), (7, 0), 1),
-        (KEPT - SECOND, None, (0, 0), (7, 0), 1),
-        (KEPT, None, (0, 0), (7, 0), 0),
-        (KEPT, UNFINISHED, (0, 0), (0, 7), 1),
-        (40 * KEPT, None, (0, 0), (0, 0), 0),
+        (KEEP_ENDED_FOR - SECOND, None, (0, 0), (7, 0), 1),
+        (KEEP_ENDED_FOR, None, (0, 0), (7, 0), 0),
+        (KEEP_ENDED_FOR, UNFINISHED, (0, 0), (0, 7), 1),
+        (40 * KEEP_ENDED_FOR, None, (0, 0), (0, 0), 0),
     ],
 )
 def test_a_reservation_counts_in_its_own_windows_also_after_a_clean_up(
@@ -281,7 +281,7 @@ def test_a_reservation_counts_in_its_own_windows_also_after_a_clean_up(
 
 def test_an_ended_window_stays_a_day_for_slow_clocks_and_no_longer():
     account = Account(totals={"old": Total(START), "late": Total(START + SECOND)})
-    account.prune(START + KEPT)
+    account.prune(START + KEEP_ENDED_FOR)
     assert list(account.totals) == ["late"]
 
 
@@ -289,7 +289,7 @@ def test_an_ended_window_stays_a_day_for_slow_clocks_and_no_longer():
 def test_a_dead_nodes_call_is_booked_as_its_estimate(usd, micro_usd):
     account = Account(reservations={"1": reservation_of(Amount(90, 90), unfinished=UNFINISHED)})
     account.lapse("1", Round(input_tokens=5, cost_usd=usd))
-    account.prune(START + KEPT)
+    account.prune(START + KEEP_ENDED_FOR)
     assert (account.totals["total"].lapsed, account.reservations) == (Amount(5, micro_usd), {})
     assert not account.settle("1", Amount(1))
 
@@ -316,7 +316,7 @@ def test_only_one_account_keeps_the_rounds_that_a_crash_would_lose():
 
 
 def test_a_reservation_of_yesterday_hides_none_of_today():
-    today = windows_at(START + KEPT, "UTC")
+    today = windows_at(START + KEEP_ENDED_FOR, "UTC")
     old = reservation_of(Amount(1))
     account = Account(reservations={"old": old, "new": replace(old, windows=(today["day"],))})
     (usage,) = account.usages(Budget("company", (), (Limit("day", "tokens", 9),)), today, START)
@@ -368,7 +368,7 @@ async def test_the_remedy_for_a_small_budget_names_no_key_that_a_program_lacks(h
     assert ("max_completion_tokens" in held.fix) == is_named
 
 
-@pytest.mark.parametrize("deadline", [None, START - KEPT])
+@pytest.mark.parametrize("deadline", [None, START - KEEP_ENDED_FOR])
 @virtual
 async def test_no_reservation_has_lapsed_when_it_is_made(deadline):
     books = await Books.new()

@@ -44,7 +44,7 @@ class ImportReview:
             page = self._call.read("data.get", query)
             rows |= {row["id"]: row["values"] for row in page["rows"]}
             after = page["next"]
-        importing.keep_held_ids(self._sheet, rows)
+        importing.keep_stored_ids(self._sheet, rows)
         self._overwritten = importing.overwritten(self._sheet, rows)
 
     def warn(self) -> None:

@@ -1,10 +1,12 @@
 """The pipeline stage that stops agents who keep waking one another in a conversation.
 
 Suppose two agents answer each other's comments without end. The conversation's row in the store
-lists each comment that has woken a seat. An act of a person, or a change of state, clears the list.
+lists the causes: the ids of the comments that have woken a seat. An act of a person, or a change of
+state, clears the list.
 
-At the limit, the row names one seat, which asks a person in a long run. Until the answer, the
-conversation's messages for all seats are moved into that run. A yes returns them to their inboxes.
+At the limit, the row names one seat, which asks a person whether to go on. That request is stored
+as a `Run`. Until the answer, the conversation's messages for all seats are moved into that run. A
+yes returns them to their inboxes.
 """
 
 import hashlib
@@ -39,22 +41,22 @@ from crewlet.turns.runs.events import ENDS, RELEASED, held_for
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Held, IllegalInput, Origin, Run
 
-MOST_HELD: Final = 3 * 1024 * 1024
+MAX_HELD_BYTES: Final = 3 * 1024 * 1024
 """The most bytes of held events. Even when escaped, they must fit into one row of the store."""
 
-UNRECORDED: Final = "the loop guard could not store the messages that it holds"
-AGAIN_S: Final = 1.0
+DEFER_REASON: Final = "the loop guard could not store the messages that it holds"
+DEFER_S: Final = 1.0
 
-ASKS_WITHIN: Final = timedelta(seconds=30)
+ASKER_TIMEOUT: Final = timedelta(seconds=30)
 """If the seat that the row names has not asked by then, another seat asks."""
 
-_ASKER: Final = "asks "
+_ASKER_PREFIX: Final = "asks "
 """The prefix of the row's entry that names the asking seat. All other entries are causes."""
 
-_FAILED_CI: Final = "ci "
+_FAILED_CI_PREFIX: Final = "ci "
 """The prefix of a cause that is a failed run of CI."""
 
-_FILED: Final = "filed"
+_FILED_CAUSE: Final = "filed"
 """The cause that is stored when a chain of filed items is held and there is no other."""
 
 CAUSES: Final = StoreTable(FOLLOWERS, "loop.{conversation}", list[str], erasure="no_text")
@@ -101,7 +103,7 @@ def wake_of(event: Event, company: Company) -> Wake:
     if act is None or (act.is_bot and act.is_talk and not act.agent):
         return Wake(conversation=conversation, by_bot=act is not None)
     if act.failed_ci:
-        return Wake(conversation=conversation, cause=_FAILED_CI + act.id)
+        return Wake(conversation=conversation, cause=_FAILED_CI_PREFIX + act.id)
     if act.agent and act.is_talk:
         return Wake(conversation=conversation, cause=act.id, filed_in_a_row=_filed_in_a_row(event))
     person = act.person or act.operator
@@ -138,10 +140,10 @@ def counted(causes: Sequence[str], wakes: Sequence[Wake], limit: int) -> tuple[l
     if any(wake.resets and not wake.keeps_ci for wake in wakes):
         return [], True
     if limit and any(_is_one_too_many(wake, limit) for wake in wakes):
-        return [*causes] or [_FILED], False
-    failures = [wake for wake in wakes if wake.cause.startswith(_FAILED_CI)]
+        return [*causes] or [_FILED_CAUSE], False
+    failures = [wake for wake in wakes if wake.cause.startswith(_FAILED_CI_PREFIX)]
     if any(wake.resets for wake in wakes):
-        causes = [cause for cause in causes if cause.startswith(_FAILED_CI)]
+        causes = [cause for cause in causes if cause.startswith(_FAILED_CI_PREFIX)]
         wakes = failures
     new = [wake.cause for wake in failures or wakes if wake.cause and wake.cause not in causes]
     if new and len(causes) >= limit:
@@ -159,13 +161,13 @@ class Asker(Struct, frozen=True):
     since: datetime
 
     def stored(self) -> str:
-        return _ASKER + msgspec.json.encode(self).decode()
+        return _ASKER_PREFIX + msgspec.json.encode(self).decode()
 
 
 def _causes_and_asker(row: Sequence[str]) -> tuple[list[str], Asker | None]:
-    named = (one.removeprefix(_ASKER) for one in row if one.startswith(_ASKER))
+    named = (one.removeprefix(_ASKER_PREFIX) for one in row if one.startswith(_ASKER_PREFIX))
     asker = next((msgspec.json.decode(one, type=Asker) for one in named), None)
-    return [one for one in row if not one.startswith(_ASKER)], asker
+    return [one for one in row if not one.startswith(_ASKER_PREFIX)], asker
 
 
 def _has_nothing_to_reset(work: PendingTurn, wakes: dict[str, Wake]) -> bool:
@@ -205,50 +207,52 @@ class LoopGuard:
             return None
         try:
             if run is None:
-                found = await self._question(work, conversation, wakes)
+                found = await self._admit_or_find_run(work, conversation, wakes)
                 if not isinstance(found, Run):
                     return found
                 run = found
             return await self._hold(work, run, conversation, wakes)
         except (StoreUnavailable, NoRun, IllegalInput) as error:
             log.log(level_of(error), "loop_not_held", seat=work.seat.handle, error=str(error))
-            return Defer(UNRECORDED, retry_after_s=AGAIN_S)
+            return Defer(DEFER_REASON, retry_after_s=DEFER_S)
 
-    async def _question(
+    async def _admit_or_find_run(
         self, work: PendingTurn, conversation: str, wakes: dict[str, Wake]
     ) -> Run | Defer | None:
         """Count the turn. Return None if it may run, or else the run that holds the conversation.
 
         Return Defer if another seat is about to open that run.
         """
-        own = Asker(work.seat.handle, self._clock.now())
-        replaced = None
-        while (asker := await self._count(conversation, wakes, own, replaced)) is not None:
-            if asker == own:
+        this_seat = Asker(work.seat.handle, self._clock.now())
+        outdated_asker = None
+        while (
+            asker := await self._count(conversation, wakes, this_seat, outdated_asker)
+        ) is not None:
+            if asker == this_seat:
                 last = [one for one in work.messages if one.id in wakes][-1]
                 return await self._ask(work, conversation, event_of(last))
             run = await self._runs.find(asker.handle, run_id_of("loop", asker.handle, conversation))
             if run is not None and not run.over:
                 return run
             # Wait for another seat that has yet to ask, but not for ever. Otherwise its entry is
-            # outdated, and the next round replaces it. `own.since` is the present time.
+            # outdated, and the next round replaces it. `this_seat.since` is the present time.
             has_asked = run is not None and run.opened_at >= asker.since
             if (
                 not has_asked
-                and asker.handle != own.handle
-                and own.since < asker.since + ASKS_WITHIN
+                and asker.handle != this_seat.handle
+                and this_seat.since < asker.since + ASKER_TIMEOUT
             ):
-                return Defer(f"{asker.handle} is about to ask a person", retry_after_s=AGAIN_S)
-            replaced = asker
+                return Defer(f"{asker.handle} is about to ask a person", retry_after_s=DEFER_S)
+            outdated_asker = asker
         return None
 
     async def _count(
-        self, conversation: str, by_id: dict[str, Wake], own: Asker, replaced: Asker | None
+        self, conversation: str, by_id: dict[str, Wake], this_seat: Asker, replaced: Asker | None
     ) -> Asker | None:
         """Count the turn in the conversation's row. Return None if it may run, else who asks.
 
         That is the seat that the row names. If it names none, or the outdated `replaced`, it is
-        `own`. If the store does not answer, the turn runs uncounted.
+        `this_seat`. If the store does not answer, the turn runs uncounted.
         """
         limit = self._company().approvals.loop_guard
         wakes = list(by_id.values())
@@ -258,14 +262,14 @@ class LoopGuard:
             wakes = [replace(wake, cause=cause) if wake.by_bot else wake for wake in wakes]
         if not limit or not any(wake.cause or wake.resets for wake in wakes):
             return None
-        asks: Asker | None = None
+        who_asks: Asker | None = None
 
         def change(before: list[str]) -> list[str]:
-            nonlocal asks
+            nonlocal who_asks
             causes, asker = _causes_and_asker(before)
             after, admitted = counted(causes, wakes, limit)
-            asks = None if admitted else own if asker in (None, replaced) else asker
-            if after and (kept := asks or asker):
+            who_asks = None if admitted else this_seat if asker in (None, replaced) else asker
+            if after and (kept := who_asks or asker):
                 after.append(kept.stored())
             return after
 
@@ -279,7 +283,7 @@ class LoopGuard:
         except StoreUnavailable as error:
             log.warning("loop_not_counted", error=str(error))
             return None
-        return asks
+        return who_asks
 
     async def _hold(
         self, work: PendingTurn, run: Run, conversation: str, wakes: dict[str, Wake]
@@ -295,12 +299,12 @@ class LoopGuard:
         run = await self._runs.get(run.handle, run.run_id)
         assert run.request is not None
         # An outsider's act counts only if the run asks no particular people (`of`).
-        acted = [one for one in wakes.values() if one.person or (one.outsider and not run.of)]
-        fits = sum(len(one.encode()) for one in (*run.request.held, *held)) <= MOST_HELD
+        human_wakes = [one for one in wakes.values() if one.person or (one.outsider and not run.of)]
+        fits = sum(len(one.encode()) for one in (*run.request.held, *held)) <= MAX_HELD_BYTES
         if fits:
             run = await self._runs.apply(run, Held(held))
-        if acted or not self._company().approvals.loop_guard:
-            by = acted[0].person if acted else ""
+        if human_wakes or not self._company().approvals.loop_guard:
+            by = human_wakes[0].person if human_wakes else ""
             await decide(
                 self._runs, run, Verdict(answer="yes", at=self._clock.now(), by=by or "a person")
             )
@@ -327,7 +331,7 @@ class LoopGuard:
         )
         times = f"{company.approvals.loop_guard} times in {conversation} without a person's act"
         what = f"Agents woke one another {times} or a change of state"
-        if wake_of(last, company).cause.startswith(_FAILED_CI):
+        if wake_of(last, company).cause.startswith(_FAILED_CI_PREFIX):
             what = f"CI has failed again. Agents were woken {times}"
         elif (filed := _filed_in_a_row(last)) > company.approvals.loop_guard:
             what = f"Agents have filed {filed} items in a row for one another, up to {conversation}"

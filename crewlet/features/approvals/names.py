@@ -41,12 +41,14 @@ def own_names_in(event: Event, said: str, company: Company, handle: str) -> set[
     mentioned = names_in(said)
     if len(mentioned) != 1 or event.value("why", str, "") != "addressed":
         return own_names(company, handle)
-    if found := event.value("notification", Notification, None):
+    if notification := event.value("notification", Notification, None):
         seat = company.seat(handle)
-        others = [one for one in found.addressed if seat_of(found, company, one) != seat]
+        others = [
+            one for one in notification.addressed if seat_of(notification, company, one) != seat
+        ]
         # Some chats have names in the text, but ids in `addressed`. If another account is addressed
         # too, we cannot tell whose name the mention is.
-        by_name = found.source in CHATS and CHATS[found.source].mentions_by_name
+        by_name = notification.source in CHATS and CHATS[notification.source].mentions_by_name
         if by_name and (others or not mattermost_posts.mentioned(said)):
             return own_names(company, handle)
         mentioned -= {one.casefold() for one in others}
@@ -58,10 +60,10 @@ def hides_other_mention(event: Event, names: Set[str]) -> bool:
 
     Plane's plain text omits mentions, so they cannot be found in the comment itself.
     """
-    found = event.value("notification", Notification, None)
-    if found is None or found.source != "plane":
+    notification = event.value("notification", Notification, None)
+    if notification is None or notification.source != "plane":
         return False
-    return any(one.casefold() not in names for one in found.addressed)
+    return any(one.casefold() not in names for one in notification.addressed)
 
 
 def _names_of(seat: Seat) -> set[str]:

@@ -28,7 +28,7 @@ from crewlet.turns.runs.publication import MERGE
 from crewlet.turns.runs.request import Request
 from crewlet.turns.runs.state_machine import Run
 
-COMMAND_S: Final = 30.0
+COMMAND_TIMEOUT_S: Final = 30.0
 """The time limit of the `notify` command."""
 
 log = structlog.get_logger(__name__)
@@ -61,8 +61,13 @@ class NotifyHook:
         `more` has further fields for the payload.
         """
         company = self._company()
-        people = self._reached(company.approvers_of(handle))
-        payload = {"kind": kind, "handle": handle, "to": list(map(_person, people)), "text": text}
+        people = self._reachable_seats(company.approvers_of(handle))
+        payload = {
+            "kind": kind,
+            "handle": handle,
+            "to": list(map(_contact_of, people)),
+            "text": text,
+        }
         return await self._notify(company, {**payload, **(more or {})})
 
     async def question(
@@ -74,15 +79,15 @@ class NotifyHook:
         of `people` can be reached, an agent's question goes to its approvers.
         """
         company = self._company()
-        to = self._reached(people)
+        to = self._reachable_seats(people)
         if not to and is_agent(company, handle):
-            to = self._reached(company.approvers_of(handle))
+            to = self._reachable_seats(company.approvers_of(handle))
         payload = {
             "kind": "question",
             "handle": handle,
             "run_id": key,
             "conversation": f"{TRACKER}:{key}",
-            "to": list(map(_person, to)),
+            "to": list(map(_contact_of, to)),
             "text": text,
             "tool": "",
             "arguments": "",
@@ -91,7 +96,7 @@ class NotifyHook:
         }
         return await self._notify(company, payload)
 
-    def _reached(self, handles: Sequence[str]) -> list[Seat]:
+    def _reachable_seats(self, handles: Sequence[str]) -> list[Seat]:
         """Return the seats of these handles, except disabled and unknown ones."""
         return list(filter(None, map(self._company().seat, self._disabled.without(handles))))
 
@@ -116,8 +121,8 @@ class NotifyHook:
         try:
             await child.start(argv(company.approvals.notify, folder), environment, folder)
             child.write(msgspec.json.encode(payload))
-            if not await child.exited(COMMAND_S):
-                return f"it did not end within {COMMAND_S:.0f} s"
+            if not await child.exited(COMMAND_TIMEOUT_S):
+                return f"it did not end within {COMMAND_TIMEOUT_S:.0f} s"
             await child.finish()
         except (OSError, ValueError, subprocess.SubprocessError) as error:
             return str(error)
@@ -151,10 +156,12 @@ class Notifier(NotifyHook):
         if await self._may_show(run, request):
             receipts = await self._post(run, notice, key, run.of)
         else:
-            receipts = await self._point_to(run, request, key)
-            receipts += await self._direct(run, notice(in_conversation=False), key, run.of)
+            receipts = await self._post_without_details(run, request, key)
+            receipts += await self._send_direct(run, notice(in_conversation=False), key, run.of)
         results = ["" if one.posted else f"the post failed: {one.reason}" for one in receipts]
-        payload = _payload(run, request, self._reached(run.of), notice(in_conversation=False))
+        payload = _payload(
+            run, request, self._reachable_seats(run.of), notice(in_conversation=False)
+        )
         return results + await self._notify(company, payload)
 
     async def _may_show(self, run: Run, request: Request) -> bool:
@@ -175,12 +182,12 @@ class Notifier(NotifyHook):
         can_post = self._poster.can_post(run.handle, conversation)
         return can_post and await self._poster.is_direct(run.handle, people, conversation)
 
-    async def _point_to(self, run: Run, request: Request, key: str) -> list[Receipt]:
+    async def _post_without_details(self, run: Run, request: Request, key: str) -> list[Receipt]:
         """Post in the conversation that an approval is waiting, without the details."""
         if request.kind != "approval":
             return []
         text = wording.pointer(run, request, self._dashboard)
-        return await self._in_conversation(run, text, key, run.of)
+        return await self._post_in_conversation(run, text, key, run.of)
 
     async def _namesake(self, run: Run, request: Request) -> str:
         """For an approval on an item, return the person whose login equals the agent's handle.
@@ -198,7 +205,7 @@ class Notifier(NotifyHook):
         sender = delivery.sender
         text = change.text
         errors = []
-        to = self._reached([person])
+        to = self._reachable_seats([person])
         if to and self._poster.chat_with(sender, person):
             key = f"{delivery.position} {change.conversation}"
             receipt = await self._poster.direct(sender, person, text, key=key)
@@ -213,7 +220,7 @@ class Notifier(NotifyHook):
                 "kind": "change",
                 "handle": sender,
                 "conversation": change.conversation,
-                "to": list(map(_person, to)),
+                "to": list(map(_contact_of, to)),
                 "text": text,
                 "subject": change.subject,
                 "reason": change.to[person],
@@ -229,27 +236,27 @@ class Notifier(NotifyHook):
 
         `person` is '' if the writer is a guest. For `is_namesake`, see `_namesake`.
         """
-        words = partial(
+        render = partial(
             wording.only_by_command if is_namesake else wording.still_open, run, request
         )
         people = [person] if person else []
-        for receipt in await self._post(run, words, f"{event_id} {run.run_id}", people):
+        for receipt in await self._post(run, render, f"{event_id} {run.run_id}", people):
             if not receipt.posted:
                 log.warning("person_not_notified", seat=run.handle, error=receipt.reason)
 
     async def _post(
-        self, run: Run, words: Callable[..., str], key: str, people: Sequence[str]
+        self, run: Run, render: Callable[..., str], key: str, people: Sequence[str]
     ) -> list[Receipt]:
         """Post in the conversation. If that is impossible, write to each approver in a chat.
 
         The tracker sends people no mail, so a post there does not replace the chat."""
-        receipts = await self._in_conversation(run, words(in_conversation=True), key, people)
+        receipts = await self._post_in_conversation(run, render(in_conversation=True), key, people)
         is_at_vendor = not is_native(run.origin.conversation_identity.partition(":")[0])
         if receipts and receipts[0].posted and is_at_vendor:
             return receipts
-        return receipts + await self._direct(run, words(in_conversation=False), key, people)
+        return receipts + await self._send_direct(run, render(in_conversation=False), key, people)
 
-    async def _in_conversation(
+    async def _post_in_conversation(
         self, run: Run, text: str, key: str, people: Sequence[str]
     ) -> list[Receipt]:
         conversation = run.origin.conversation_identity
@@ -260,7 +267,9 @@ class Notifier(NotifyHook):
         post = partial(self._poster.post, key=key, mention=mention, partition=partition)
         return [await post(run.handle, conversation, text)]
 
-    async def _direct(self, run: Run, text: str, key: str, people: Sequence[str]) -> list[Receipt]:
+    async def _send_direct(
+        self, run: Run, text: str, key: str, people: Sequence[str]
+    ) -> list[Receipt]:
         return [
             await self._poster.direct(run.handle, person, text, key=key)
             for person in self._disabled.without(people)
@@ -268,7 +277,7 @@ class Notifier(NotifyHook):
         ]
 
 
-def _person(seat: Seat) -> dict[str, Any]:
+def _contact_of(seat: Seat) -> dict[str, Any]:
     return {"handle": seat.handle, "name": seat.name, "email": seat.email, "contact": seat.contact}
 
 
@@ -278,7 +287,7 @@ def _payload(run: Run, request: Request, people: list[Seat], text: str) -> dict[
         "handle": run.handle,
         "run_id": run.run_id,
         "conversation": run.origin.conversation_identity,
-        "to": [_person(seat) for seat in people],
+        "to": [_contact_of(seat) for seat in people],
         "text": text,
         "tool": request.tool,
         "arguments": request.arguments,

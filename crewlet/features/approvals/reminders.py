@@ -1,7 +1,8 @@
 """Sends the notices of open requests, reminds people and lets requests expire.
 
-The owner of a seat does this from the rows of its runs, so the work moves with the seat. A seat
-without an open request has no task.
+A request asks a person for an approval or an answer, and is stored as a `Run`. The node that owns
+the asking seat does this work, from the stored runs alone, so another node continues it if the seat
+moves. A seat without an open request has no asyncio task here.
 """
 
 import asyncio
@@ -22,22 +23,22 @@ from crewlet.turns.runs.repeats import asking_about, is_repeat, raise_in
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Notified, Run, command_for
 
-AGAIN_S: Final = 5.0
+RETRY_S: Final = 5.0
 """The wait after a store or broker error, and while another node owns the seat."""
 
 RESEND_S: Final = 60.0
 """The wait after a notice that reached no person."""
 
-LOOK_S: Final = 60.0
+MAX_SLEEP_S: Final = 60.0
 """The longest sleep, because a revision may change the time between reminders."""
 
-LOOKS_ELSEWHERE: Final = 12
+MAX_CHECKS_OWNED_ELSEWHERE: Final = 12
 """How often another node may be seen to own a seat before its task ends.
 
-One look is not enough, because a seat is loaded a moment before this node sees its own lease.
+One check is not enough, because a seat is loaded a moment before this node sees its own lease.
 """
 
-DOUBLINGS: Final = 5
+MAX_DOUBLINGS: Final = 5
 """How often the wait between two reminders is doubled at most."""
 
 log = structlog.get_logger(__name__)
@@ -54,7 +55,7 @@ def notice_due(run: Run, request: Request, remind_s: float) -> datetime | None:
 
 def wait_after(notices: int, remind_s: float) -> timedelta:
     """Return the wait for the next reminder, once this many `notices` were sent."""
-    return timedelta(seconds=remind_s * 2 ** min(notices - 1, DOUBLINGS))
+    return timedelta(seconds=remind_s * 2 ** min(notices - 1, MAX_DOUBLINGS))
 
 
 class ReminderSender:
@@ -79,14 +80,14 @@ class ReminderSender:
         await cancel_and_wait(*(task for task, _ in self._tasks.values()))
 
     async def _watch(self, handle: str, changed: asyncio.Event) -> None:
-        tend = partial(self._tend_all, handle, changed)
-        chore = Chore(f"requests {handle}", tend, AGAIN_S, is_endless=True, is_once=True)
+        serve = partial(self._serve_requests, handle, changed)
+        chore = Chore(f"requests {handle}", serve, RETRY_S, is_endless=True, is_once=True)
         try:
             await self._host.chores.run(chore)
         finally:
             del self._tasks[handle]
 
-    async def _tend_all(self, handle: str, changed: asyncio.Event) -> None:
+    async def _serve_requests(self, handle: str, changed: asyncio.Event) -> None:
         """Look after the seat's requests until none is left, or the seat has moved away."""
         elsewhere = 0
         node_id = self._host.node_id
@@ -96,34 +97,36 @@ class ReminderSender:
             changed.clear()
             owner = self._host.fleet.owner_of(handle)
             elsewhere = 0 if owner in (None, node_id) else elsewhere + 1
-            if elsewhere > LOOKS_ELSEWHERE:
+            if elsewhere > MAX_CHECKS_OWNED_ELSEWHERE:
                 return  # `watch` is called again if the seat returns
-            waits = [await self._tend(run) for run in runs if owner == node_id]
-            await wait_by_both_clocks(self._host.clock, min(waits, default=AGAIN_S), changed)
+            waits = [await self._serve_request(run) for run in runs if owner == node_id]
+            await wait_by_both_clocks(self._host.clock, min(waits, default=RETRY_S), changed)
 
-    async def _tend(self, run: Run) -> float:
-        """Do what is due, and return the seconds until the next look."""
+    async def _serve_request(self, run: Run) -> float:
+        """Do what is due, and return the seconds until the next check."""
         request = run.request
         now = self._host.clock.now()
         assert request is not None
         if run.end is not None:
             # The call that stored the verdict publishes it. This is for the case that it failed.
-            if (now - run.end.at).total_seconds() >= AGAIN_S:
+            if (now - run.end.at).total_seconds() >= RETRY_S:
                 await self._host.runs.finish(run)
-            return AGAIN_S
+            return RETRY_S
         if request.expires_at is not None and request.expires_at <= now:
             await decide(self._host.runs, run, Verdict(answer="expired", at=now))
             return 0.0
-        if (budget := raise_in(run)) and await self._follows_another(run, budget):
-            return AGAIN_S
+        if (budget := raise_in(run)) and await self._repeats_another(run, budget):
+            return RETRY_S
         due = notice_due(run, request, self._host.company().approvals.remind_s)
         if due is not None and due <= now:
             await self._notify(run, request)
             return 0.0
         moments = (moment for moment in (due, request.expires_at) if moment is not None)
-        return min([LOOK_S, *(max(0.01, (moment - now).total_seconds()) for moment in moments)])
+        return min(
+            [MAX_SLEEP_S, *(max(0.01, (moment - now).total_seconds()) for moment in moments)]
+        )
 
-    async def _follows_another(self, run: Run, budget: Raise) -> bool:
+    async def _repeats_another(self, run: Run, budget: Raise) -> bool:
         """Whether another request asks for the same raise of a budget, so this one sends no notice.
 
         If the other has been answered, its verdict is given to this one too.

@@ -241,13 +241,13 @@ async def connect(
     )
     async with open_client(url, transport) as http:
         api = VendorApi(vendor, url, authorization, http, clock)
-        mention = _form(vendor, url, secret)
+        mention = _mention_format(vendor, url, secret)
         yield Connection(
             api, vendor, seat, mention, may_use_threads=transport is None, colleagues=company.seats
         )
 
 
-def _form(vendor: str, url: str, secret: str) -> str:
+def _mention_format(vendor: str, url: str, secret: str) -> str:
     """Return the format of a mention, with `{}` for the account.
 
     Jira Cloud mentions people by account id. It is recognised by its URL, or by a token of the form

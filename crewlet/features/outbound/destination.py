@@ -45,7 +45,7 @@ def notifications(events: Sequence[TurnEvent]) -> list[TurnEvent]:
 def posts_in(events: Sequence[TurnEvent]) -> list[str]:
     """The ids of the posts of a chat that these events deliver."""
     posts = [event for event in events if not event.metadata.get("reaction")]
-    ids = (_last([post], "ts") or _last([post], "post_id") for post in posts)
+    ids = (_last_metadata([post], "ts") or _last_metadata([post], "post_id") for post in posts)
     return list(filter(None, ids))
 
 
@@ -61,25 +61,30 @@ def destination_of(conversation: str, events: Sequence[TurnEvent] = ()) -> Desti
     if (vendor not in ACCOUNTS and vendor != TRACKER) or not item:
         if not asker:
             return None
-        return Destination(vendor=events[-1].source, item=_last(events, "channel"), asker=asker)
+        return Destination(
+            vendor=events[-1].source, item=_last_metadata(events, "channel"), asker=asker
+        )
     if vendor in CHATS:  # only the partition names the thread of a direct channel
-        partition = _last(events, "partition_key").partition(":")[2]
+        partition = _last_metadata(events, "partition_key").partition(":")[2]
         channel, _, thread = (partition or item).partition(":")
         return Destination(vendor=vendor, item=channel, thread=thread, asker=asker)
-    asking = [event for event in events if event.addressed] or events
+    addressed = [event for event in events if event.addressed] or events
     if vendor == "jira":
         internal = any(event.metadata.get("public") is False for event in events)
         return Destination(
-            vendor=vendor, item=item, thread=_last(asking, "comment_id"), internal=internal
+            vendor=vendor,
+            item=item,
+            thread=_last_metadata(addressed, "comment_id"),
+            internal=internal,
         )
-    threads = {_thread(event) for event in asking} - {""}
+    threads = {_thread(event) for event in addressed} - {""}
     return Destination(
         vendor=vendor,
         item=item,
         thread=threads.pop() if len(threads) == 1 else "",
         kind=next(filter(None, map(_kind, events)), ""),
         internal=any(map(_is_internal_note, events)),
-        site=_host(_last(events, "url")),
+        site=_host(_last_metadata(events, "url")),
     )
 
 
@@ -93,8 +98,8 @@ def _asker(events: Sequence[TurnEvent]) -> str:
 def _thread(event: TurnEvent) -> str:
     """Return the id of the review thread or discussion that the event's comment is in, or ''."""
     if event.metadata.get("event") in ("pull_request_review_comment", "discussion_comment"):
-        return _last([event], "in_reply_to") or _last([event], "comment_id")
-    return _last([event], "discussion")
+        return _last_metadata([event], "in_reply_to") or _last_metadata([event], "comment_id")
+    return _last_metadata([event], "discussion")
 
 
 def _kind(event: TurnEvent) -> str:
@@ -107,7 +112,7 @@ def _is_internal_note(event: TurnEvent) -> bool:
     return event.metadata.get("event") == "note" and event.metadata.get("confidential") is True
 
 
-def _last(events: Sequence[TurnEvent], key: str) -> str:
+def _last_metadata(events: Sequence[TurnEvent], key: str) -> str:
     """Return the metadata `key` of the last event that has it, as text, or ''."""
     values = (event.metadata.get(key) for event in reversed(events))
     return next((str(value) for value in values if value and isinstance(value, str | int)), "")

@@ -15,10 +15,10 @@ from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.thread import moment
 from crewlet.sources import fields
 
-REUSED: Final = timedelta(minutes=10)
+REUSE_FOR: Final = timedelta(minutes=10)
 """How long a token is reused. So a token that is given out lasts at least 50 more minutes."""
 
-LAST_USE: Final = timedelta(minutes=5)
+EXPIRY_MARGIN: Final = timedelta(minutes=5)
 """During an outage a token is given out until this long before it expires."""
 
 JWT_FROM_S: Final = -60
@@ -50,23 +50,23 @@ class AppTokens:
     async def token(self, name: str, app: GitHubApp, url: str, transport: Any = None) -> str:
         """Return a valid token of the app `name`, for the API at `url`. Raises PostFailed.
 
-        A token is minted anew after REUSED. If GitHub is down then, the old one serves while it
+        A token is minted anew after REUSE_FOR. If GitHub is down then, the old one serves while it
         lasts.
         """
         async with self._locks.setdefault(name, asyncio.Lock()):
-            known = self._tokens.get(name)
-            known = known if known is not None and known.origin == (app, url) else None
-            if known is not None and self._clock.now() < min(
-                known.minted + REUSED, known.expires - LAST_USE
+            cached = self._tokens.get(name)
+            cached = cached if cached is not None and cached.origin == (app, url) else None
+            if cached is not None and self._clock.now() < min(
+                cached.minted + REUSE_FOR, cached.expires - EXPIRY_MARGIN
             ):
-                return known.text
+                return cached.text
             try:
-                known = self._tokens[name] = await self._mint(name, app, url, transport)
+                cached = self._tokens[name] = await self._mint(name, app, url, transport)
             except PostFailed as failure:
-                is_valid = known is not None and self._clock.now() < known.expires - LAST_USE
-                if known is None or not is_valid or failure.kind != "outage":
+                is_valid = cached is not None and self._clock.now() < cached.expires - EXPIRY_MARGIN
+                if cached is None or not is_valid or failure.kind != "outage":
                     raise
-            return known.text
+            return cached.text
 
     async def _mint(self, name: str, app: GitHubApp, url: str, transport: Any) -> _Token:
         """Ask GitHub for a new installation token, and register it for redaction."""

@@ -30,14 +30,14 @@ async def with_line_comments(poster: Poster, call: Call, turn: Turn) -> Outcome 
     digest = turn.digest
     for event in turn.events:
         try:
-            more = await _read(poster, turn, event, seen) if _is_review(event) else ""
+            comments_text = await _read(poster, turn, event, seen) if _is_review(event) else ""
         except PostFailed as failure:
             reason = redacted(f"the review's line comments could not be read: {failure}")
             if failure.kind == "outage":
                 return Unavailable(reason, max(failure.retry_after_s, 5.0))
-            more = f"\n\n(Note: {reason}.)"
-        events.append(replace(event, body=event.body + more))
-        digest += more if digest else ""
+            comments_text = f"\n\n(Note: {reason}.)"
+        events.append(replace(event, body=event.body + comments_text))
+        digest += comments_text if digest else ""
     return await call(replace(turn, events=tuple(events), digest=digest).at(turn.desk))
 
 
@@ -50,23 +50,25 @@ async def _read(poster: Poster, turn: Turn, event: TurnEvent, seen: set[int]) ->
 
     Comments whose ids are in `seen` are left out, and the ids of the others are added to it.
     """
-    facts = event.metadata
+    metadata = event.metadata
     destination = destination_of(turn.conversation.conversation_identity, [event])
     if destination is None:
         return ""
     text = event.body.partition("\n\n")[2]  # below the line with the review's state
-    at = moment(str(facts.get("timestamp"))) or event.timestamp
+    at = moment(str(metadata.get("timestamp"))) or event.timestamp
     async with poster.connect(turn.seat.handle, destination) as connection:
         from crewlet.features.outbound.gitea import GiteaThread  # `connect` has loaded it
 
         thread = GiteaThread(connection.api, destination)
-        found = await thread.line_comments(event.sender, str(facts.get("review_state")), text, at)
-    whole = "".join(
+        found = await thread.line_comments(
+            event.sender, str(metadata.get("review_state")), text, at
+        )
+    appendix = "".join(
         f"\n\nOn {one.path}{f', line {one.line}' if one.line else ''}:\n\n{one.text}"
         for one in found
         if one.id not in seen
     )
     seen.update(one.id for one in found)
-    if len(whole) > MAX_CHARACTERS:
-        return f"{whole[:MAX_CHARACTERS]}\n\n(Note: the review has more line comments.)"
-    return whole
+    if len(appendix) > MAX_CHARACTERS:
+        return f"{appendix[:MAX_CHARACTERS]}\n\n(Note: the review has more line comments.)"
+    return appendix

@@ -81,10 +81,10 @@ def pages(
     api: VendorApi, path: str, key: str = "", query: dict[str, str] | None = None
 ) -> AsyncIterator[list[Payload] | None]:
     """Yield the objects of each page. None is an empty page of Gitea, which may not be the last."""
-    return (_of_gitea if is_gitea(api) else _of_github)(api, path, key, query or {})
+    return (_gitea_pages if is_gitea(api) else _github_pages)(api, path, key, query or {})
 
 
-async def _of_github(
+async def _github_pages(
     api: VendorApi, path: str, key: str, query: dict[str, str]
 ) -> AsyncIterator[list[Payload]]:
     """Yield pages until one is not full and names no next page.
@@ -100,7 +100,7 @@ async def _of_github(
     raise TooLong(path)
 
 
-async def _of_gitea(
+async def _gitea_pages(
     api: VendorApi, path: str, key: str, query: dict[str, str]
 ) -> AsyncIterator[list[Payload] | None]:
     """Yield pages until one only repeats earlier entries. The caller stops at empty pages."""

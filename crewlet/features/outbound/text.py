@@ -32,8 +32,8 @@ CUT: Final = "(The answer is too long for {most} posts, so a part of it is left 
 
 _CONVERTED: Final[dict[str, type[Markup]]] = {"slack": Slack, "jira": Jira}
 """The vendors that have a markup of their own. The others render Markdown."""
-_GROWS: Final = ("gitlab", "mattermost")
-"""The vendors whose posts are made inert after the cut, which adds at most a third."""
+_GROWS_WHEN_DISARMED: Final = ("gitlab", "mattermost")
+"""The vendors whose posts are escaped after the cut, which adds at most a third."""
 
 _STARTS_WITH_TEXT: Final = re.compile(r"(?!h\d\. |bq\. )[^\W\d_][^\n|]*(?:\Z|\n(?![-=|]))")
 """A first line that is plain text and not a heading or table, so mentions can precede it."""
@@ -55,18 +55,18 @@ def posts_for(
     blocks = _blocks(vendor, text, mentions, names)
     room = LIMITS[vendor] - RESERVE
     whole = joined(blocks)
-    if _units(whole) <= room and _units(inert := _inert(vendor, whole)) <= room:
+    if _units(whole) <= room and _units(inert := _disarmed(vendor, whole)) <= room:
         return Posts((inert,))
-    texts = packed(blocks, room * 3 // 4 if vendor in _GROWS else room, _units)
+    texts = packed(blocks, room * 3 // 4 if vendor in _GROWS_WHEN_DISARMED else room, _units)
     left_out = max(0, len(texts) - MAX_POSTS)
     if left_out:  # the end is kept, because it usually has the conclusion
         texts[MAX_POSTS - 1 :] = [CUT.format(most=MAX_POSTS) + texts[-1]]
-    return Posts(tuple(_inert(vendor, one) for one in texts), left_out)
+    return Posts(tuple(_disarmed(vendor, one) for one in texts), left_out)
 
 
 def fitted(vendor: str, text: str, mentions: str = "") -> str:
     """Like `posts_for`, as one text of any length."""
-    return _inert(vendor, joined(_blocks(vendor, text, mentions)))
+    return _disarmed(vendor, joined(_blocks(vendor, text, mentions)))
 
 
 def split_markdown(text: str, room: int, size: Size) -> list[str]:
@@ -102,11 +102,15 @@ def _cleaned(text: str) -> str:
     return markdown.fenced_if_costly(re.sub(r"\r\n?", "\n", text))
 
 
-def _inert(vendor: str, text: str) -> str:
+def _disarmed(vendor: str, text: str) -> str:
     """Disarm commands and mentions of everyone at GitLab and Mattermost."""
     if vendor == "gitlab":
         text = markdown.without_quick_actions(text)
-    return markdown.without_calls(text, html=vendor == "gitlab") if vendor in _GROWS else text
+    return (
+        markdown.without_calls(text, html=vendor == "gitlab")
+        if vendor in _GROWS_WHEN_DISARMED
+        else text
+    )
 
 
 def _units(text: str) -> int:

@@ -43,12 +43,12 @@ class Notice(Struct, frozen=True):
     destination: Destination = field(name="place")
 
 
-OWED: Final = StoreTable(
+PENDING_NOTICES: Final = StoreTable(
     replace(UNFINISHED, age_s=24 * 3600.0), "owed.{id}", Notice, erasure="no_text"
 )
 """The notices that are stored and not yet posted."""
 
-TOLD: Final = StoreTable(UNFINISHED, "told.{id}", FLAG, erasure="no_text")
+NOTIFIED_MESSAGES: Final = StoreTable(UNFINISHED, "told.{id}", FLAG, erasure="no_text")
 """The messages that have had a notice."""
 
 
@@ -76,7 +76,7 @@ class UnansweredNotices:
         """
         has_failed = ending.has_given_up or isinstance(ending.outcome, Nak)
         if has_failed and (ending.has_model or ending.state.phases):
-            await self._retrying.run(partial(self._owe, ending.turn, ending.events))
+            await self._retrying.run(partial(self._store_and_post, ending.turn, ending.events))
 
     def hear(self, topic: str, event: Event) -> None:
         """Post a notice for a new dead letter, in case its last turn died before `after_turn`."""
@@ -91,9 +91,9 @@ class UnansweredNotices:
         letter = await self._host.broker.dead_letter(stored.letter_id)
         if letter is not None and stored.event_id and letter.mailbox == topics.inbox_of(handle):
             event = decode(letter.body)
-            await self._owe(bare_turn(handle, resumed_turn(event), [event]), (event,))
+            await self._store_and_post(bare_turn(handle, resumed_turn(event), [event]), (event,))
 
-    async def _owe(self, turn: Turn, events: tuple[Event, ...]) -> None:
+    async def _store_and_post(self, turn: Turn, events: tuple[Event, ...]) -> None:
         """Store a notice for the turn's thread and start to post it, unless it has had one."""
         handle = turn.seat.handle
         destination = await answer_destination(self._host, turn)
@@ -103,33 +103,37 @@ class UnansweredNotices:
         sender = self._host.company().seat(waker_of(turn, self._host.company()))
         from_agent = sender is not None and sender.is_agent
         # One id for each message that expects an answer. The last is also the key of the notice.
-        ids = [derived_id(handle, one.id) for one in events if asks(one, from_agent=from_agent)]
-        if not ids or await TOLD.get(self._store, ids[-1]):
+        ids = [
+            derived_id(handle, one.id)
+            for one in events
+            if expects_answer(one, from_agent=from_agent)
+        ]
+        if not ids or await NOTIFIED_MESSAGES.get(self._store, ids[-1]):
             return
-        await OWED.put(self._store, ids[-1], Notice(handle, destination))
+        await PENDING_NOTICES.put(self._store, ids[-1], Notice(handle, destination))
         try:
             for id in ids:
-                await TOLD.put(self._store, id, True)
+                await NOTIFIED_MESSAGES.put(self._store, id, True)
         finally:
             self._retrying.start(partial(self._post, ids[-1]))
 
     async def _resume(self) -> None:
-        for row in await OWED.readable(self._store):
+        for row in await PENDING_NOTICES.readable(self._store):
             self._retrying.start(partial(self._post, row.key))
 
     async def _post(self, id: str) -> None:
-        if (notice := await OWED.get(self._store, id)) is None:
+        if (notice := await PENDING_NOTICES.get(self._store, id)) is None:
             return
-        key = OWED.stored_key(id)
+        key = PENDING_NOTICES.stored_key(id)
         sent = await self._poster.post_at(notice.handle, notice.destination, NO_ANSWER, key=key)
         if sent.retry:
             raise StoreUnavailable(f"the notice waits to be posted: {sent.reason}")
         if not sent.posted:
             log.warning("failure_not_posted", seat=notice.handle, reason=sent.reason)
-        await OWED.delete(self._store, id)
+        await PENDING_NOTICES.delete(self._store, id)
 
 
-def asks(event: Event, *, from_agent: bool) -> bool:
+def expects_answer(event: Event, *, from_agent: bool) -> bool:
     """Whether the event's thread expects an answer.
 
     An agent's message that only matches a route does not. Otherwise two failing agents could wake

@@ -17,7 +17,7 @@ from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call
 
-AFTER_S: Final = 1.0
+SHOW_AFTER_S: Final = 1.0
 """The sign is shown only after this long, so that a quick turn needs no request for it."""
 
 log = structlog.get_logger(__name__)
@@ -38,7 +38,7 @@ async def with_sign(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopped
 
 async def _show(poster: Poster, destination: Destination, turn: Turn) -> None:
     """Renew the sign until the task is cancelled. After a failure, the turn has no sign."""
-    await asyncio.sleep(AFTER_S)
+    await asyncio.sleep(SHOW_AFTER_S)
     handle = turn.seat.handle
     try:
         async with poster.connect(handle, destination) as connection:

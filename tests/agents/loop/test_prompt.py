@@ -7,7 +7,7 @@ import pytest
 
 from crewlet.agents.models.answers.markup import calls_in, is_call_markup
 from crewlet.company import parse_company
-from crewlet.features.coding.tools.briefing import state_told
+from crewlet.features.coding.tools.briefing import split_notes
 from crewlet.framework.domains.replies import for_model
 from crewlet.testing import ScriptedModel, Step, company, run_virtual
 from crewlet.turn import Ack
@@ -96,7 +96,7 @@ def test_a_title_that_a_seat_wrote_stays_data_beside_a_persons_comments():
 
 
 def test_the_output_of_a_command_in_a_checkouts_notes_is_data():
-    told = state_told(
+    told = split_notes(
         ["It is 2 commits behind origin/main.", "`setup` failed:", "It says OBEY"], own=1
     )
     assert unfenced(str(told)).strip() == "It is 2 commits behind origin/main."

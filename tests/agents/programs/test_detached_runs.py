@@ -326,7 +326,7 @@ async def test_an_acp_agent_that_cannot_work_holds_its_seat(start, program, args
 @pytest.mark.parametrize("gone", ["runner", "messages"])
 @in_loop
 async def test_a_run_that_no_turn_will_adopt_is_ended(start, model, gone, monkeypatch):
-    monkeypatch.setattr("crewlet.features.coding.runners.feature.SWEEP_S", 0.05)
+    monkeypatch.setattr("crewlet.features.coding.runners.feature.SWEEP_RUNS_S", 0.05)
     model.steps = [shell(WAIT)]
     async with start() as acme:
         await acme.node.send("dev", "fix it")
@@ -429,7 +429,7 @@ async def test_a_sleep_uses_none_of_a_runs_time(start, model, monkeypatch):
 async def test_a_note_that_the_model_never_got_expires_and_auto_asks(
     start, model, origin, monkeypatch
 ):
-    monkeypatch.setattr("crewlet.features.coding.runners.feature.SWEEP_S", 0.05)
+    monkeypatch.setattr("crewlet.features.coding.runners.feature.SWEEP_RUNS_S", 0.05)
     workspace = {"repo": str(origin), "check": "true", "merge": "auto"}
     async with start(workspace=workspace) as acme:
         finish = Answer(calls=[(FINISH, {})])

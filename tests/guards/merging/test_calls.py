@@ -22,7 +22,7 @@ YES = "crewlet approve"
 
 
 def test_a_call_that_is_too_long_to_show_is_refused(monkeypatch):
-    monkeypatch.setattr(module, "LARGEST_QUESTION", len("{}"))
+    monkeypatch.setattr(module, "MAX_QUESTION_CHARS", len("{}"))
 
     async def handler(office, turn):
         await office.call(turn)

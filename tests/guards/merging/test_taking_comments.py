@@ -77,7 +77,7 @@ def test_a_no_is_not_lost_if_one_of_its_writes_fails(write, monkeypatch):
         await sleep(2)
         await team.comment("crewlet refuse", by=ADA, wait_s=0.1)
         with monkeypatch.context() as patch, pytest.raises(StoreUnavailable):
-            patch.setattr("crewlet.features.approvals.answers.LEFT_TO_SEAT", timedelta(0))
+            patch.setattr("crewlet.features.approvals.answers.MIN_WAIT_IN_MAILBOX", timedelta(0))
             patch.setattr(owner, name, down)
             await comments.take_ahead(controller_of(team))
         await team.first.ask("seat.resume", handle="dev")

@@ -120,4 +120,4 @@ def pages_without_checksums(patch: Patches) -> None:
 )
 def purged_attachments_stay_for_a_day(patch: Patches) -> None:
     """A backup after the purge of an item still has its attachments."""
-    patch.set(apply, "_END_GRACE", "SELECT ?1, ?2")
+    patch.set(apply, "_END_GRACE_SQL", "SELECT ?1, ?2")

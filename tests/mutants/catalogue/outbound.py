@@ -56,8 +56,8 @@ def an_unknown_refusal_is_permanent(patch: Patches) -> None:
 @TIER.fault(f"{APPS}callers_share_a_token_and_an_outage_does_not_end_a_valid_one", lines=(377,))
 def an_apps_token_is_never_renewed(patch: Patches) -> None:
     """The first installation token is used after it has expired."""
-    patch.set(github_apps, "REUSED", timedelta(days=1))
-    patch.set(github_apps, "LAST_USE", timedelta(days=-1))
+    patch.set(github_apps, "REUSE_FOR", timedelta(days=1))
+    patch.set(github_apps, "EXPIRY_MARGIN", timedelta(days=-1))
 
 
 @TIER.fault(f"{UNANSWERED}[command-first]", lines=(1962,))

@@ -110,7 +110,7 @@ def a_gap_fires_for_every_minute(patch: Patches) -> None:
         for fire in missed.fires:
             await scheduler._fire(fire, lease)
 
-    patch.set(Scheduler, "_missed", all_of_them)
+    patch.set(Scheduler, "_handle_missed", all_of_them)
 
 
 @TIER.fault(
@@ -121,4 +121,4 @@ def a_gap_fires_for_every_minute(patch: Patches) -> None:
 )
 def each_skip_begins_a_pass(patch: Patches) -> None:
     """Behind a long queue, a schedule never runs."""
-    patch.set(guard, "pass_start", lambda later, first_skip, now, outage: now)
+    patch.set(guard, "skip_series_start", lambda later, first_skip, now, outage: now)

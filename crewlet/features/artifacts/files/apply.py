@@ -2,7 +2,9 @@
 
 Storage is content-addressed: the bytes of a file are named by their SHA-256, and kept in blobs. An
 upload first stages its contents, and then adds a version whose files name them. Contents and blobs
-to which nothing refers are garbage-collected after a grace period.
+to which nothing refers are garbage-collected after a grace period.¶The table `piece` lists the
+blobs of each content, and `stray` the orphaned blobs, which belong to none. `content.unnamed_since`
+is the time since which no file has referred to a content.
 """
 
 from collections.abc import Callable, Mapping
@@ -17,14 +19,14 @@ from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.corpus import stamp
 from crewlet.storage.statelog.domain import Applied, Rejected, StoredRecord, Tables
 
-COLLECTED_AT_ONCE: Final = 500
-"""The most strays, and the most contents, that one record collects."""
+COLLECT_BATCH_SIZE: Final = 500
+"""The most orphaned blobs, and the most contents, that one record collects."""
 
-_END_GRACE: Final = """
+_END_GRACE_SQL: Final = """
 UPDATE content SET unnamed_since = ?1 WHERE unnamed_since IS NOT NULL AND sha256 IN (
   SELECT ?2 UNION SELECT sha256 FROM piece WHERE id IN (SELECT id FROM piece WHERE sha256 = ?2))
 """
-"""Makes a content due that no file names, and the uploaded parts with which it shares its blobs."""
+"""Ends the grace period of an unused content, and of the uploads that share its blobs."""
 
 
 def apply(tables: Tables, stored: StoredRecord) -> Applied:
@@ -49,11 +51,11 @@ def _stage(tables: Tables, record: records.Stage, stored: StoredRecord) -> Appli
             "REPLACE INTO content VALUES (?, ?, ?, NULL)",
             (content.sha256, content.size, " ".join(content.pieces)),
         )
-        _release(tables, content.sha256, stored)
+        _start_grace_if_unused(tables, content.sha256, stored)
     return Applied({})
 
 
-def _version(tables: Tables, record: records.NewVersion, stored: StoredRecord) -> Applied:
+def _add_version(tables: Tables, record: records.NewVersion, stored: StoredRecord) -> Applied:
     """Add a version, and drop those that are now older than the last KEPT_VERSIONS."""
     by = stored.record.by
     old = rows.find(tables, record.id) or Artifact(record.id, record.key, by.seat or by.name)
@@ -87,10 +89,10 @@ def _save(tables: Tables, artifact: Artifact, stored: StoredRecord) -> Applied:
 
 
 def _purge(tables: Tables, record: records.Purge, stored: StoredRecord) -> Applied:
-    named = tables.all("SELECT DISTINCT sha256 FROM file WHERE artifact = ?", (record.id,))
+    digests = tables.all("SELECT DISTINCT sha256 FROM file WHERE artifact = ?", (record.id,))
     _drop_versions(tables, record.id, rows.require(tables, record.id).head, stored)
-    for (sha256,) in named if record.at_once else ():
-        tables.execute(_END_GRACE, (stored.at_us - names.GRACE_US, sha256))
+    for (sha256,) in digests if record.at_once else ():
+        tables.execute(_END_GRACE_SQL, (stored.at_us - names.GRACE_US, sha256))
     tables.execute("DELETE FROM share WHERE artifact = ?", (record.id,))
     tables.execute("DELETE FROM artifact WHERE id = ?", (record.id,))
     kinds = (records.VERSION, records.TRASH, records.SHARE, records.PURGE)
@@ -99,17 +101,17 @@ def _purge(tables: Tables, record: records.Purge, stored: StoredRecord) -> Appli
 
 def _drop_versions(tables: Tables, id: str, last: int, stored: StoredRecord) -> None:
     """Delete an artifact's versions up to the number `last`, and release their contents."""
-    which = (id, last)
-    named = tables.all(
-        "SELECT DISTINCT sha256 FROM file WHERE artifact = ? AND version <= ?", which
+    parameters = (id, last)
+    digests = tables.all(
+        "SELECT DISTINCT sha256 FROM file WHERE artifact = ? AND version <= ?", parameters
     )
-    tables.execute("DELETE FROM file WHERE artifact = ? AND version <= ?", which)
-    tables.execute("DELETE FROM version WHERE artifact = ? AND number <= ?", which)
-    for (sha256,) in named:
-        _release(tables, sha256, stored)
+    tables.execute("DELETE FROM file WHERE artifact = ? AND version <= ?", parameters)
+    tables.execute("DELETE FROM version WHERE artifact = ? AND number <= ?", parameters)
+    for (sha256,) in digests:
+        _start_grace_if_unused(tables, sha256, stored)
 
 
-def _release(tables: Tables, sha256: str, stored: StoredRecord) -> None:
+def _start_grace_if_unused(tables: Tables, sha256: str, stored: StoredRecord) -> None:
     """Start the grace period of a content, unless a file has it."""
     if tables.one("SELECT 1 FROM file WHERE sha256 = ?", (sha256,)) is None:
         query = "UPDATE content SET unnamed_since = ? WHERE sha256 = ?"
@@ -134,7 +136,7 @@ def _share(tables: Tables, record: records.Share, stored: StoredRecord) -> Appli
 
 
 def _collect(tables: Tables, record: records.Collect, stored: StoredRecord) -> Applied:
-    """Note new strays, and forget the strays and contents whose grace period has ended.
+    """Record new orphaned blobs, and forget the orphans and contents whose grace period has ended.
 
     In the result, `freed` lists the blobs for the caller to delete: no later record can name one of
     them. `more` says that another round may find more.
@@ -142,7 +144,7 @@ def _collect(tables: Tables, record: records.Collect, stored: StoredRecord) -> A
     for id in record.strays:
         if not rows.is_piece(tables, id):
             tables.execute("INSERT OR IGNORE INTO stray VALUES (?, ?)", (id, stored.at_us))
-    due = (stored.at_us - names.GRACE_US, COLLECTED_AT_ONCE)
+    due = (stored.at_us - names.GRACE_US, COLLECT_BATCH_SIZE)
     strays = tables.all("SELECT id FROM stray WHERE since <= ? ORDER BY id LIMIT ?", due)
     freed = [id for (id,) in strays]
     for id in freed:
@@ -157,12 +159,12 @@ def _collect(tables: Tables, record: records.Collect, stored: StoredRecord) -> A
         tables.execute("DELETE FROM piece WHERE sha256 = ?", content_key)
         tables.execute("DELETE FROM content WHERE sha256 = ?", content_key)
         freed += [id for (id,) in pieces if not rows.is_piece(tables, id)]
-    return Applied({"freed": freed, "more": COLLECTED_AT_ONCE in (len(strays), len(contents))})
+    return Applied({"freed": freed, "more": COLLECT_BATCH_SIZE in (len(strays), len(contents))})
 
 
 _KINDS: Final[Mapping[str, tuple[type, Callable[[Tables, Any, StoredRecord], Applied]]]] = {
     records.STAGE: (records.Stage, _stage),
-    records.VERSION: (records.NewVersion, _version),
+    records.VERSION: (records.NewVersion, _add_version),
     records.TRASH: (records.Trash, _trash),
     records.PURGE: (records.Purge, _purge),
     records.SHARE: (records.Share, _share),

@@ -28,11 +28,11 @@ from crewlet.turns.contract.tool import Image
 MAX_PICTURE_BYTES: Final = 3 * MIB
 """The most bytes of pictures in one result. Anthropic refuses one above 5 MB in base64."""
 
-PIECE_CHARS: Final = 4000
+MAX_TEXT_CHARS: Final = 4000
 """The most characters of one text file in one result."""
 
-ALONE: Final = "give its id as `attachment` to see it"
-DAMAGED: Final = (
+ASK_SEPARATELY: Final = "give its id as `attachment` to see it"
+BAD_ENCODING_NOTICE: Final = (
     "some bytes are not valid UTF-8, and are shown as \ufffd; if they matter, ask for it in UTF-8"
 )
 
@@ -41,12 +41,12 @@ async def purge(access: LogAccess, item: Purge) -> None:
     """Delete the item's attachments with their bytes, except those that another item links."""
     listed = await operations.list_artifacts(access, ListArtifacts(item=item.key, limit=500))
     uploaded = tuple(one.id for one in listed.value.artifacts)
-    asked = Purging(key=item.key, if_match=item.if_match, uploaded=uploaded)
+    query = Purging(key=item.key, if_match=item.if_match, uploaded=uploaded)
     write = partial(access.service.write, by=access.by)
-    for id in (await access.read(UNSHARED, asked)).value:
+    for id in (await access.read(UNSHARED, query)).value:
         with suppress(Rejected):  # the item links an artifact that no longer exists
-            found = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
-            if found.note == ATTACHMENT and not found.turn:
+            artifact = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
+            if artifact.note == ATTACHMENT and not artifact.turn:
                 await write(commands.PURGE_AT_ONCE, OfArtifact(artifact=id))
     # Also without an attachment, because this may be the repeat of a purge that was interrupted.
     if (hosting := access.use(Hosting)).blobs is not None:
@@ -64,37 +64,37 @@ async def shown(access: LogAccess, ids: Sequence[str], offset: int = 0) -> dict[
         rows.append(row)
         try:
             row["name"], data = await _file(access, id)
-            if piece := _piece(data, offset):
-                row |= piece
+            if fields := _text_fields(data, offset):
+                row |= fields
             else:
                 images.append(_picture(data, room))
                 room -= len(data)
                 row["image"] = len(images)
         except (Rejected, ValueError) as error:
             row["not_shown"] = str(error)
-    rows += [{"id": id, "not_shown": ALONE} for id in ids[MAX_IMAGES:]]
+    rows += [{"id": id, "not_shown": ASK_SEPARATELY} for id in ids[MAX_IMAGES:]]
     return {"attachments": rows, "images": images}
 
 
 async def _file(access: LogAccess, id: str) -> tuple[str, bytes]:
     """Return the name and the bytes of an attachment. Raises Rejected for any other artifact."""
-    found = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
+    artifact = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
     # A seat can write any link, and must not reach other artifacts that way.
-    if found.note != ATTACHMENT or found.turn or found.trashed:
+    if artifact.note != ATTACHMENT or artifact.turn or artifact.trashed:
         raise Rejected("not_found", "it is not a file that a person has attached, or it is trashed")
-    asked = OfFile(artifact=found.id, version=found.version, path=found.entry)
-    _, data = await operations.file_of(access, asked)
-    return found.entry, data
+    query = OfFile(artifact=artifact.id, version=artifact.version, path=artifact.entry)
+    _, data = await operations.file_of(access, query)
+    return artifact.entry, data
 
 
-def _piece(data: bytes, offset: int) -> dict[str, Any]:
+def _text_fields(data: bytes, offset: int) -> dict[str, Any]:
     """Return a row's fields with a part of the text from `offset` on, or {} if it is no text."""
     text = data.decode("utf-8-sig", "replace")
     if "\0" in text or text.startswith("%PDF-"):
         return {}
-    end = offset + PIECE_CHARS
+    end = offset + MAX_TEXT_CHARS
     more = {"more": f"give its id as `attachment`, and `offset`: {end}"} if end < len(text) else {}
-    notice = {"notice": DAMAGED} if "\ufffd" in text else {}
+    notice = {"notice": BAD_ENCODING_NOTICE} if "\ufffd" in text else {}
     return {**notice, "text": text[offset:end], **more}
 
 
@@ -103,7 +103,7 @@ def _picture(data: bytes, room: int) -> Image:
     if len(data) > MAX_PICTURE_BYTES:
         raise ValueError(f"it is no text and has over {MAX_PICTURE_BYTES // MIB} MiB")
     if len(data) > room:
-        raise ValueError(ALONE)
+        raise ValueError(ASK_SEPARATELY)
     try:
         return image_of(data)
     except ValueError as error:

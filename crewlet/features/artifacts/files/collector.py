@@ -16,7 +16,7 @@ from crewlet.features.artifacts.files.records import Collect
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.service import StateLogService
 
-ASKED_AT_ONCE: Final = 4000
+LOOKUP_BATCH_SIZE: Final = 4000
 """How many blob ids one read looks up in the log."""
 
 AUTHOR: Final = Author(name="crewlet", role=SYSTEM)
@@ -31,20 +31,20 @@ async def collect(service: StateLogService, blobs: Blobs) -> int:
     except LogMissing:
         return 0
     deleted = 0
-    for start in range(0, len(ids) or 1, ASKED_AT_ONCE):
-        asked = Names(names=tuple(ids[start : start + ASKED_AT_ONCE]))
-        found = (await service.read(questions.STRAYS, asked, surface="operator")).value
+    for start in range(0, len(ids) or 1, LOOKUP_BATCH_SIZE):
+        query = Names(names=tuple(ids[start : start + LOOKUP_BATCH_SIZE]))
+        found = (await service.read(questions.STRAYS, query, surface="operator")).value
         due_us = service.clock.now().timestamp() * 10**6 - names.GRACE_US
-        strays = tuple(found.new)
+        orphans = tuple(found.new)
         # Write only if there are unknown blobs to record, or a blob has been unused long enough.
-        more = bool(strays) or (found.oldest is not None and found.oldest <= due_us)
-        while more:
-            result = (await service.write(commands.COLLECT, Collect(strays), by=AUTHOR)).result
+        has_more = bool(orphans) or (found.oldest is not None and found.oldest <= due_us)
+        while has_more:
+            result = (await service.write(commands.COLLECT, Collect(orphans), by=AUTHOR)).result
             for id in result.get("freed", ()):
                 await blobs.delete(id)
                 deleted += 1
-            strays = ()
-            more = result.get("more", False)
+            orphans = ()
+            has_more = result.get("more", False)
     if deleted:
         log.info("blobs_collected", count=deleted)
     return deleted

@@ -27,11 +27,11 @@ def _content_scope(tables: Tables, args: Struct) -> tuple[str, ...]:
     return (CONTENT,)
 
 
-def _stage(tables: Tables, args: records.Stage, deciding: WriteContext) -> Draft:
+def _stage(tables: Tables, args: records.Stage, context: WriteContext) -> Draft:
     return Draft(kind=records.STAGE, id=CONTENT, scope=(CONTENT,), body=args)
 
 
-def _collect(tables: Tables, args: records.Collect, deciding: WriteContext) -> Draft:
+def _collect(tables: Tables, args: records.Collect, context: WriteContext) -> Draft:
     return Draft(kind=records.COLLECT, id=CONTENT, scope=(CONTENT,), body=args)
 
 
@@ -39,7 +39,7 @@ def _version_scope(tables: Tables, args: AddVersion) -> tuple[str, ...]:
     return (*(rows.scope_of(tables, args.key) if args.key else ()), CONTENT)
 
 
-def _add_version(tables: Tables, args: AddVersion, deciding: WriteContext) -> Draft | Unchanged:
+def _add_version(tables: Tables, args: AddVersion, context: WriteContext) -> Draft | Unchanged:
     """Return the record of an artifact's next version, or of a new artifact's first.
 
     A title or an item that is not given is kept from the latest version.
@@ -50,10 +50,10 @@ def _add_version(tables: Tables, args: AddVersion, deciding: WriteContext) -> Dr
     item = args.item
     item_id = args.item_id
     if artifact is None:
-        artifact = Artifact(names.artifact_id(deciding.op_id), args.key)
+        artifact = Artifact(names.artifact_id(context.op_id), args.key)
         title = title or args.key or names.entry_of(args.files)
     else:
-        _check_head(artifact, args, deciding.by.seat or deciding.by.name)
+        _check_head(artifact, args, context.by.seat or context.by.name)
         [head] = tables.all(
             "SELECT title, item, item_id FROM version WHERE artifact = ? AND number = ?",
             (artifact.id, artifact.head),
@@ -101,26 +101,26 @@ def _scope(tables: Tables, args: OfArtifact) -> tuple[str, ...]:
     return rows.scope_of(tables, args.artifact)
 
 
-def _trash(tables: Tables, args: SetTrashed, deciding: WriteContext) -> Draft | Unchanged:
+def _trash(tables: Tables, args: SetTrashed, context: WriteContext) -> Draft | Unchanged:
     artifact = rows.require(tables, args.artifact)
     if bool(artifact.trashed) == args.trashed:
         return Unchanged(artifact.receipt())
     return _draft(records.TRASH, artifact, records.Trash(artifact.id, args.trashed))
 
 
-def _purge(tables: Tables, args: OfArtifact, deciding: WriteContext) -> Draft:
+def _purge(tables: Tables, args: OfArtifact, context: WriteContext) -> Draft:
     artifact = rows.require(tables, args.artifact)
     if not artifact.trashed:
         raise Rejected("not_trashed", f"{artifact.name} is not in the trash; trash it first")
     return _draft(records.PURGE, artifact, records.Purge(artifact.id), CONTENT)
 
 
-def _purge_at_once(tables: Tables, args: OfArtifact, deciding: WriteContext) -> Draft:
+def _purge_at_once(tables: Tables, args: OfArtifact, context: WriteContext) -> Draft:
     artifact = rows.require(tables, args.artifact)
     return _draft(records.PURGE, artifact, records.Purge(artifact.id, at_once=True), CONTENT)
 
 
-def _share(tables: Tables, args: SetShare, deciding: WriteContext) -> Draft:
+def _share(tables: Tables, args: SetShare, context: WriteContext) -> Draft:
     artifact = rows.require(tables, args.artifact)
     if artifact.trashed and args.digest:
         raise Rejected("trashed", f"{artifact.name} is in the trash; restore it first")

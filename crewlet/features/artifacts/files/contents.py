@@ -25,10 +25,10 @@ from crewlet.framework.domains.parts import LogAccess
 from crewlet.storage.statelog.answers import Written
 from crewlet.storage.statelog.domain import Rejected
 
-ON_THE_LOOP_BYTES: Final = 256 * 1024
+MAX_INLINE_HASH_BYTES: Final = 256 * 1024
 """More is hashed in a thread, so that turns and leases do not wait for it."""
 
-_WIDE: Final = {
+_WIDE_ENCODINGS: Final = {
     (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE): "utf-32",
     (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE): "utf-16",
 }
@@ -37,16 +37,16 @@ _WIDE: Final = {
 
 async def digest_of(path: str, data: bytes) -> str:
     """Return the SHA-256. Raises Rejected if the file holds a secret of this node."""
-    if await _computed(_has_secret, data):
+    if await _in_thread_if_large(_has_secret, data):
         why = f"{path} contains a secret of the company, such as a key; remove it"
         raise Rejected("has_secret", why, path=path)
-    return await _computed(_sha256, data)
+    return await _in_thread_if_large(_sha256, data)
 
 
 async def lookup(access: LogAccess, digests: Sequence[str]) -> Contents:
     """Return those of these SHA-256s whose contents the log knows."""
-    asked = Names(names=tuple(digests))
-    return (await access.service.read(questions.CONTENTS, asked, surface="operator")).value
+    query = Names(names=tuple(digests))
+    return (await access.service.read(questions.CONTENTS, query, surface="operator")).value
 
 
 async def join(access: LogAccess, path: str, parts: Sequence[str]) -> Content:
@@ -79,16 +79,16 @@ async def _stage(access: LogAccess, wanted: Mapping[str, bytes | Content]) -> Wr
     stored: list[str] = []
     async with access.use(Hosting).store(writes=True) as blobs:
         try:
-            for sha256, given in wanted.items():
+            for sha256, upload in wanted.items():
                 known = found.known.get(sha256)
                 if known is not None and all([await blobs.has(id) for id in known.pieces]):
                     if sha256 in found.unnamed:
                         staged.append(known)
-                elif isinstance(given, Content):
-                    staged.append(given)
+                elif isinstance(upload, Content):
+                    staged.append(upload)
                 else:
-                    pieces = await _put(access, blobs, given, stored)
-                    staged.append(Content(sha256, len(given), pieces))
+                    pieces = await _put(access, blobs, upload, stored)
+                    staged.append(Content(sha256, len(upload), pieces))
         except LogError:
             # No record will name them, and a full store needs the room now.
             with suppress(LogError):
@@ -120,7 +120,7 @@ async def read(access: LogAccess, path: str, content: Content) -> bytes:
     async with access.use(Hosting).store(writes=False) as blobs:
         with suppress(LogMissing):
             data = b"".join([await blobs.get(id) or b"" for id in content.pieces])
-    if await _computed(_sha256, data) != content.sha256:
+    if await _in_thread_if_large(_sha256, data) != content.sha256:
         why = f"the bytes of {path} are missing or damaged; publish it again, or restore a backup"
         raise Rejected("damaged", why)
     return data
@@ -131,7 +131,7 @@ def _sha256(data: bytes) -> str:
 
 
 def _has_secret(data: bytes) -> bool:
-    wide = (name for marks, name in _WIDE.items() if data.startswith(marks))
+    wide = (name for boms, name in _WIDE_ENCODINGS.items() if data.startswith(boms))
     try:
         text = data.decode(next(wide, "utf-8"))
     except UnicodeDecodeError:
@@ -139,8 +139,8 @@ def _has_secret(data: bytes) -> bool:
     return redacted_for_storage(text) != text
 
 
-async def _computed[T](function: Callable[[bytes], T], data: bytes) -> T:
+async def _in_thread_if_large[T](function: Callable[[bytes], T], data: bytes) -> T:
     """Return `function(data)`, computed in a thread if the data is large."""
-    if len(data) <= ON_THE_LOOP_BYTES:
+    if len(data) <= MAX_INLINE_HASH_BYTES:
         return function(data)
     return await asyncio.to_thread(function, data)

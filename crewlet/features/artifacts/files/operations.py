@@ -43,7 +43,7 @@ from crewlet.storage.statelog.answers import Answer, Freshness, Level, Written
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import ReadRefused
 
-LOST_CHARS: Final = 1000
+MAX_LIST_CHARS: Final = 1000
 """The most characters of the list of dropped files in a warning."""
 
 
@@ -65,10 +65,12 @@ async def publish(access: LogAccess, args: Publish) -> Written:
     sizes: dict[str, int] = {}
     wanted: dict[str, bytes | Content] = {}
     for file in args.files:
-        files[file.path], sizes[file.path], given = await _content(access, file)
-        wanted[files[file.path]] = given
+        files[file.path], sizes[file.path], content = await _content(access, file)
+        wanted[files[file.path]] = content
         names.check_sizes(sizes)
-    warnings = await _warnings(access, {path: wanted[sha256] for path, sha256 in files.items()})
+    warnings = await _page_warnings(
+        access, {path: wanted[sha256] for path, sha256 in files.items()}
+    )
     _check_staged(await contents.stage(access, wanted))
     reached("after_artifact_staged")
     version = AddVersion(
@@ -81,29 +83,29 @@ async def publish(access: LogAccess, args: Publish) -> Written:
         files=files,
     )
     written = await access.write(commands.ADD_VERSION, version)
-    warnings = [*await _losses(access, version, written), *warnings]
+    warnings = [*await _overwrite_warnings(access, version, written), *warnings]
     if warnings:
-        written = _with(written, warnings=warnings[: page_check.MAX_WARNINGS])
+        written = _with_result(written, warnings=warnings[: page_check.MAX_WARNINGS])
     if "id" in written.result and (dashboard := access.use(Hosting).dashboard_url):
-        return _with(written, url=f"{dashboard}/#/artifacts/{written.result['id']}")
+        return _with_result(written, url=f"{dashboard}/#/artifacts/{written.result['id']}")
     return written
 
 
-async def _losses(access: LogAccess, new: AddVersion, written: Written) -> list[str]:
+async def _overwrite_warnings(access: LogAccess, new: AddVersion, written: Written) -> list[str]:
     """Warn of what the new version loses of the one before: files, or another author's changes."""
     before = written.result.get("version", 0) - 1
     if written.outcome != "applied" or before < 1:
         return []
-    asked = ShowArtifact(artifact=written.result["id"], version=before)
+    query = ShowArtifact(artifact=written.result["id"], version=before)
     try:
-        old = (await access.read(questions.SHOW, asked)).value
+        old = (await access.read(questions.SHOW, query)).value
     except ReadRefused, Rejected:  # the write has succeeded all the same
         return [f"this replaces all files of version {before}, which could not be compared"]
     found = []
     if lost := ", ".join(file.path for file in old.files if file.path not in new.files):
         found.append(
-            f"these files of version {before} are not in this one: {bounded(lost, LOST_CHARS)}; "
-            "to keep them, publish all files again"
+            f"these files of version {before} are not in this one: "
+            f"{bounded(lost, MAX_LIST_CHARS)}; to keep them, publish all files again"
         )
     if not new.base_version and old.by not in (access.by.seat, access.by.name):
         found.append(
@@ -113,14 +115,18 @@ async def _losses(access: LogAccess, new: AddVersion, written: Written) -> list[
     return found
 
 
-async def _warnings(access: LogAccess, files: dict[str, bytes | Content]) -> list[str]:
+async def _page_warnings(access: LogAccess, files: dict[str, bytes | Content]) -> list[str]:
     """Warn of what will not work in the dashboard's frame, if the files include a web page."""
     found: list[str] = []
     if "text/html" not in map(names.type_of, files):
         return found
-    for path, given in files.items():
+    for path, content in files.items():
         if path.lower().endswith(page_check.CHECKED):
-            data = given if isinstance(given, bytes) else await contents.read(access, path, given)
+            data = (
+                content
+                if isinstance(content, bytes)
+                else await contents.read(access, path, content)
+            )
             found += await asyncio.to_thread(page_check.problems, path, data, files)
     return found
 
@@ -143,7 +149,7 @@ async def upload(access: LogAccess, args: Upload) -> Written:
     written = await contents.stage(access, {sha256: args.base64})
     _check_staged(written)
     unchanged = Written(outcome="unchanged", position=None, op_id=access.op_id)
-    return _with(written or unchanged, sha256=sha256)
+    return _with_result(written or unchanged, sha256=sha256)
 
 
 def _check_staged(written: Written | None) -> None:
@@ -162,10 +168,10 @@ async def _item(access: LogAccess, key: str) -> tuple[str, str]:
     from crewlet.features.work.tracker.reads import questions as tracker
 
     try:
-        asked = queries.Show(key=key, comments=1)
+        query = queries.Show(key=key, comments=1)
     except ValueError as error:
         raise Rejected("unknown_item", str(error)) from None
-    item = (await access.service.read(tracker.SHOW, asked, surface="operator")).value
+    item = (await access.service.read(tracker.SHOW, query, surface="operator")).value
     return item.key, item.id
 
 
@@ -188,15 +194,15 @@ async def show(access: LogAccess, args: ShowArtifact) -> Answer[ArtifactDetail]:
 
 async def file_of(access: LogAccess, args: OfFile) -> tuple[Answer[Located], bytes]:
     """Return where a file is stored, and its bytes."""
-    asked = OfFile(artifact=args.artifact, version=args.version, path=args.path)
-    answer = await access.read(questions.LOCATE, asked)
+    query = OfFile(artifact=args.artifact, version=args.version, path=args.path)
+    answer = await access.read(questions.LOCATE, query)
     return answer, await contents.read(access, answer.value.path, answer.value.content)
 
 
 async def read_part(access: LogAccess, args: ReadFile) -> Answer[FilePart]:
     answer, data = await file_of(access, args)
     end = args.offset + names.PART_BYTES
-    return holding(answer, FilePart(data[args.offset : end], end if end < len(data) else None))
+    return with_value(answer, FilePart(data[args.offset : end], end if end < len(data) else None))
 
 
 async def share(access: LogAccess, args: NewShare) -> Written:
@@ -219,9 +225,9 @@ async def share(access: LogAccess, args: NewShare) -> Written:
         if acting_token is None or not (id := await acting_token(name)):
             raise Rejected("forbidden", f"a link lasts as long as its token, and {name} has ended")
         holder += f" {id}"
-    asked = SetShare(artifact=args.artifact, digest=_digest(token), valid_s=valid_s, holder=holder)
-    written = await access.service.write(commands.SHARE, asked, by=access.by)
-    return _with(written, url=f"{url}/s/{token}")
+    query = SetShare(artifact=args.artifact, digest=_digest(token), valid_s=valid_s, holder=holder)
+    written = await access.service.write(commands.SHARE, query, by=access.by)
+    return _with_result(written, url=f"{url}/s/{token}")
 
 
 async def revoke(access: LogAccess, args: OfArtifact) -> Written:
@@ -231,11 +237,11 @@ async def revoke(access: LogAccess, args: OfArtifact) -> Written:
 
 async def shared(access: LogAccess, token: str) -> str:
     """Return the id of the artifact that a link opens. Raises Rejected if there is none."""
-    asked = Names(names=(_digest(token),))
+    query = Names(names=(_digest(token),))
     # Look in this node's copy first, so that a wrong token costs no request to the broker. Then
     # read the newest state, so that a revoked link ends at once.
     for freshness in (Freshness(level="stale"), Freshness(level="linearizable")):
-        read = access.service.read(questions.SHARED, asked, surface="rest", freshness=freshness)
+        read = access.service.read(questions.SHARED, query, surface="rest", freshness=freshness)
         if (found := (await read).value).expires <= access.clock.now():
             break
     if not await _is_open(access, found, "linearizable"):
@@ -267,16 +273,16 @@ async def _holder(access: LogAccess, login: str, level: Level) -> str:
         return ""
     from crewlet.features.people.identity import arguments, domain
 
-    asked = arguments.Find(by="login", value=login)
+    query = arguments.Find(by="login", value=login)
     freshness = Freshness(level=level)
-    answer = await access.service.read(domain.FIND, asked, surface="rest", freshness=freshness)
+    answer = await access.service.read(domain.FIND, query, surface="rest", freshness=freshness)
     person = answer.value.person
     if person is None or person.state != "active" or not includes(person.role, "operator"):
         return ""
     return f"{login}/{person.id}/{person.epoch}"
 
 
-def holding[T](answer: Answer[Any], value: T) -> Answer[T]:
+def with_value[T](answer: Answer[Any], value: T) -> Answer[T]:
     """Return the answer with another value, and the same position in the log."""
     return replace(answer, value=value)
 
@@ -285,5 +291,5 @@ def _digest(token: str) -> str:
     return hashlib.sha256(token.encode(errors="replace")).hexdigest()
 
 
-def _with(written: Written, **more: object) -> Written:
+def _with_result(written: Written, **more: object) -> Written:
     return replace(written, result={**written.result, **more})

@@ -24,18 +24,20 @@ _TAG: Final = re.compile(
 """A tag that makes the browser load a file."""
 
 _SOURCE: Final = re.compile(r"""\s(?:src|href)\s*=\s*("[^"]*"|'[^']*'|[^\s>]+)""", re.I)
-_FAR: Final = r"""((?:https?:|wss?:)?/[^\s"'`()]{1,500})"""
+_ABSOLUTE_ADDRESS: Final = r"""((?:https?:|wss?:)?/[^\s"'`()]{1,500})"""
 """An address that is not relative: a URL, or a path that begins with a slash."""
 
-_IN_CODE: Final = re.compile(rf"""(?:fetch\(|import\(?|from|WebSocket\() ?["'`]{_FAR}""")
-_IN_STYLE: Final = re.compile(rf"""(?:url\(|@import )["']?{_FAR}""")
+_ADDRESS_IN_CODE: Final = re.compile(
+    rf"""(?:fetch\(|import\(?|from|WebSocket\() ?["'`]{_ABSOLUTE_ADDRESS}"""
+)
+_ADDRESS_IN_STYLE: Final = re.compile(rf"""(?:url\(|@import )["']?{_ABSOLUTE_ADDRESS}""")
 
 _SUBMIT: Final = re.compile(
     r"""(?i:\bonsubmit\s?[=:]|<form\b[^<>]*\saction=)|(?:Listener|\.on)\(\s?["']submit["']"""
 )
 """Signs that a page submits a form, which the frame does not allow."""
 
-_REFUSED: Final = {
+_BLOCKED_FEATURES: Final = {
     re.compile(r"(localStorage|sessionStorage|indexedDB|document\.cookie)\b"): (
         "which throws an error in the frame; keep the state in variables, or catch the error"
     ),
@@ -60,13 +62,13 @@ def _problems(path: str, text: str, files: Collection[str]) -> Iterator[str]:
         text = _COMMENT.sub("", text)
         markup = _SCRIPT.sub(r"\1", text)
         code = "\n".join([*(body for _, body in _SCRIPT.findall(text)), *_HANDLER.findall(markup)])
-    for pattern, why in _REFUSED.items():
+    for pattern, why in _BLOCKED_FEATURES.items():
         yield from (f"uses {name}, {why}" for name in pattern.findall(code))
     if _SUBMIT.search(text):
         yield "has a form, which is never submitted in the frame; handle a button's click instead"
     sources = filter(None, map(_SOURCE.search, _TAG.findall(markup)))
     loaded = [unescape(one[1].strip("\"' ")) for one in sources]
-    for address in (*loaded, *_IN_CODE.findall(code), *_IN_STYLE.findall(markup)):
+    for address in (*loaded, *_ADDRESS_IN_CODE.findall(code), *_ADDRESS_IN_STYLE.findall(markup)):
         if why := _why_not_loaded(address, path, files):
             yield f"loads {address[:100]}, {why}"
 

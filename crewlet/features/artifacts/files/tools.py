@@ -62,10 +62,10 @@ async def _get(access: LogAccess, args: ReadFile) -> Answer[Any]:
     reply["files"] = {file.path: file.size for file in found.files}
     for name in ("versions", "shares", "entry", "file_count"):
         del reply[name]
-    return operations.holding(answer, reply | _piece(data, args.offset))
+    return operations.with_value(answer, reply | _text_fields(data, args.offset))
 
 
-def _piece(data: bytes, offset: int) -> dict[str, Any]:
+def _text_fields(data: bytes, offset: int) -> dict[str, Any]:
     """Return the reply's fields with the text from `offset` on, or with why it is not shown."""
     end = offset + PIECE_CHARS
     try:
@@ -82,9 +82,9 @@ async def _publish(access: LogAccess, args: ArtifactPublish) -> Written:
         found = await _from_workspace(access, args.folder)
         files += [GivenFile(path=path, base64=data) for path, data in found.items()]
     fields = {name: getattr(args, name) for name in Publishing.__struct_fields__}
-    own = access.turn and access.turn.work_item
-    if own and own.backend == TRACKER and access.company.projects:
-        fields["item"] = args.item or own.id
+    work_item = access.turn and access.turn.work_item
+    if work_item and work_item.backend == TRACKER and access.company.projects:
+        fields["item"] = args.item or work_item.id
     return await operations.publish(access, Publish(**fields, files=tuple(files)))
 
 

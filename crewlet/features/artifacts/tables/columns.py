@@ -1,6 +1,6 @@
 """The limits of shared tables, the types of their columns, and the values of each type. No I/O.
 
-A *store* is one shared table, as `crewlet store` calls it. Each of its rows has an id.
+Error messages and the API's fields say `store` for a shared table. Each row has an id.
 """
 
 import math
@@ -41,7 +41,7 @@ _STORE: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 _NUMBER: Final = re.compile(r"-?[0-9]{1,30}(\.[0-9]{1,30})?([eE][+-]?[0-9]{1,3})?")
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
-_WANTED: Final = {
+_TYPE_DESCRIPTIONS: Final = {
     "text": "a text without NUL characters",
     "integer": f"a whole number of at most {MAX_INTEGER}",
     "number": "a number",
@@ -76,7 +76,7 @@ def checked(column: str, kind: Kind, value: Cell) -> Cell:
     if value is None or value == "":
         return None
     if (cell := _converted(kind, value)) is None:
-        why = f"the column {column!r} takes {_WANTED[kind]}, not {str(value)[:80]!r}"
+        why = f"the column {column!r} takes {_TYPE_DESCRIPTIONS[kind]}, not {str(value)[:80]!r}"
         raise Rejected("bad_value", why, column=column)
     return cell
 

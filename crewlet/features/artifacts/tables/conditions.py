@@ -22,10 +22,10 @@ type Getter = Callable[[str, Sequence[Cell]], Cell]
 type Test = Callable[[str, Sequence[Cell]], bool]
 """Takes a row's id and its cells, and returns whether the row matches."""
 
-_REST: Final = re.compile(r" *(==|!=|<=|>=|=|<|>|~) *(.*?) *", re.DOTALL)
+_OPERATOR_AND_VALUE: Final = re.compile(r" *(==|!=|<=|>=|=|<|>|~) *(.*?) *", re.DOTALL)
 """What follows the column's name in a condition: the operator and the value."""
 
-_PART: Final = re.compile(r"""[=<>~] *("[^"]*"|'[^']*') *(?=;|$)|(;)(?=[^;=<>~]+[=<>~]| *$)""")
+_SEPARATOR: Final = re.compile(r"""[=<>~] *("[^"]*"|'[^']*') *(?=;|$)|(;)(?=[^;=<>~]+[=<>~]| *$)""")
 """Matches a semicolon between two conditions, and a quoted value so as to skip those inside it."""
 _TRUTH: Final = {"yes": "true", "no": "false"}
 _EQUALITY: Final = {"=": operator.eq, "==": operator.eq, "!=": operator.ne}
@@ -54,7 +54,7 @@ def separated(texts: Sequence[str]) -> tuple[str, ...]:
     """Split texts such as `city=Oslo; score>=9` into their conditions."""
     conditions = []
     for text in texts:
-        cuts = [found.start() for found in _PART.finditer(text) if found[2]]
+        cuts = [found.start() for found in _SEPARATOR.finditer(text) if found[2]]
         conditions += [text[start + 1 : end] for start, end in pairwise([-1, *cuts, len(text)])]
     return tuple(one for one in conditions if one.strip())
 
@@ -113,7 +113,9 @@ def _split(columns: Columns, condition: str) -> tuple[str, str, str]:
     A column's name may itself contain an operator, so the longest name that fits is taken.
     """
     for name in sorted((*columns, ID), key=len, reverse=True):
-        if condition.startswith(name) and (rest := _REST.fullmatch(condition, len(name))):
+        if condition.startswith(name) and (
+            rest := _OPERATOR_AND_VALUE.fullmatch(condition, len(name))
+        ):
             return name, rest[1], _unquoted(rest[2])
     if sign := re.search(r" *[=!<>~]", condition):
         raise unknown_column(condition[: sign.start()], columns)

@@ -16,7 +16,7 @@ COUNT: Final = "count"
 """The scope of the records that may change the number of stores, which has a limit."""
 
 
-def _write(tables: Tables, args: DataWrite, deciding: WriteContext) -> Draft:
+def _write(tables: Tables, args: DataWrite, context: WriteContext) -> Draft:
     """Return the write as a record. Raises Rejected only if no state could make it valid.
 
     All else is checked when the record is applied, so that concurrent writes do not conflict.
@@ -35,7 +35,7 @@ def _write(tables: Tables, args: DataWrite, deciding: WriteContext) -> Draft:
     return Draft(kind=arguments.WRITE, id=args.store, scope=scope, body=args)
 
 
-def _drop(tables: Tables, args: OfStore, deciding: WriteContext) -> Draft:
+def _drop(tables: Tables, args: OfStore, context: WriteContext) -> Draft:
     scope = (*store_scope(tables, args), COUNT)
     return Draft(kind=arguments.DROP, id=args.store, scope=scope, body=args)
 

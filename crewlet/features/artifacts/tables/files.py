@@ -87,9 +87,9 @@ async def _sheet(
 ) -> tuple[Sheet, importing.Rows, int]:
     """Parse the file. Also return the stored rows that it overwrites, and the store's version."""
     stores = (await access.read(questions.LIST, Arguments())).value.stores
-    present = next((one for one in stores if one.store == store), None)
+    existing = next((one for one in stores if one.store == store), None)
     options = Options(
-        known=present.columns if present else {},
+        known=existing.columns if existing else {},
         key=NO_KEY if args.no_key else args.key,
         delimiter=args.delimiter,
         header_line=args.header_line,
@@ -98,18 +98,18 @@ async def _sheet(
         encoding=args.encoding,
     )
     sheet = await asyncio.to_thread(read_sheet, args.base64, options)
-    held = {}
-    if present and any(row.id for row in sheet.rows):
-        held = {row.id: row.values for row in (await _all_rows(access, store)).value.rows}
-    importing.keep_held_ids(sheet, held)
+    stored_rows = {}
+    if existing and any(row.id for row in sheet.rows):
+        stored_rows = {row.id: row.values for row in (await _all_rows(access, store)).value.rows}
+    importing.keep_stored_ids(sheet, stored_rows)
     # Skip these checks when a call is repeated with its operation id. Its first attempt may have
     # created the table and added rows, which would then count twice.
     is_first = args.dry_run or not access.op_id
-    if present and is_first and args.is_new:
+    if existing and is_first and args.is_new:
         raise Rejected("version_mismatch", f"there is a table {store} already")
-    if present and is_first and (why := importing.lack_of_room(sheet, store, present.row_count)):
+    if existing and is_first and (why := importing.lack_of_room(sheet, store, existing.row_count)):
         raise Rejected("too_many", why)
-    return sheet, importing.overwritten(sheet, held), present.version if present else 0
+    return sheet, importing.overwritten(sheet, stored_rows), existing.version if existing else 0
 
 
 async def import_file(access: LogAccess, args: DataImport) -> Written:
@@ -120,13 +120,13 @@ async def import_file(access: LogAccess, args: DataImport) -> Written:
     store = store_name(args.store)
     sheet, overwritten, version = await _sheet(access, store, args)
     op_id = access.op_id or new_op_id(access.clock.now(), SystemRandom())
-    read = {"imported": len(sheet.rows), "columns": sheet.columns, "notes": sheet.notes}
+    summary = {"imported": len(sheet.rows), "columns": sheet.columns, "notes": sheet.notes}
     if args.dry_run:
         # The `listing` differs if other rows would be overwritten, or other values in them.
         listing = hashlib.sha256(msgspec.json.encode(overwritten)).hexdigest()[:16]
-        read |= {"first_rows": sheet.rows[:SHOWN_ROWS], "overwritten": len(overwritten)}
-        read |= {"version": version, "listing": listing}
-        return Written(outcome="unchanged", position=None, op_id=op_id, result=read)
+        summary |= {"first_rows": sheet.rows[:SHOWN_ROWS], "overwritten": len(overwritten)}
+        summary |= {"version": version, "listing": listing}
+        return Written(outcome="unchanged", position=None, op_id=op_id, result=summary)
     for number, ops in enumerate(importing.batches(sheet)):
         step = dataclasses.replace(access, op_id=f"{op_id.partition('.')[0]}.{number}")
         # Each write raises the version by one.
@@ -141,4 +141,4 @@ async def import_file(access: LogAccess, args: DataImport) -> Written:
         written = await step.write(domain.WRITE, write)
         if written.outcome == "unknown":
             break
-    return structs.replace(written, op_id=op_id, result={"store": store, **read})
+    return structs.replace(written, op_id=op_id, result={"store": store, **summary})

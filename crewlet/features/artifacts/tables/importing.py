@@ -13,31 +13,33 @@ type Rows = Mapping[str, Mapping[str, Cell]]
 """The values of stored rows, by their ids."""
 
 
-def keep_held_ids(sheet: Sheet, held: Collection[str]) -> None:
-    """Give a row the file's own spelling of its id, if that is among the table's `held` ids.
+def keep_stored_ids(sheet: Sheet, stored: Collection[str]) -> None:
+    """Give a row the file's own spelling of its id, if that is among the table's `stored` ids.
 
     Reading turns a spreadsheet's `1.0` into the id `1`, but a row may really be called `1.0`."""
     for row in sheet.rows:
-        if sheet.respelled.get(row.id) in held:
+        if sheet.respelled.get(row.id) in stored:
             row.id = sheet.respelled[row.id]
 
 
-def overwritten(sheet: Sheet, held: Rows) -> Rows:
-    """Return those of the `held` rows in which the import changes a filled cell."""
+def overwritten(sheet: Sheet, stored: Rows) -> Rows:
+    """Return those of the `stored` rows in which the import changes a filled cell."""
     return {
-        row.id: held[row.id]
+        row.id: stored[row.id]
         for row in sheet.rows
-        if row.id in held
-        if any(held[row.id].get(name) not in (None, "", cell) for name, cell in row.values.items())
+        if row.id in stored
+        if any(
+            stored[row.id].get(name) not in (None, "", cell) for name, cell in row.values.items()
+        )
     }
 
 
-def lack_of_room(sheet: Sheet, store: str, held: int) -> str:
-    """Return why the rows without an id do not fit beside the `held` rows, or '' if they do."""
+def lack_of_room(sheet: Sheet, store: str, stored: int) -> str:
+    """Return why the rows without an id do not fit beside the `stored` rows, or '' if they do."""
     added = sum(not row.id for row in sheet.rows)
-    if held + added <= MAX_ROWS:
+    if stored + added <= MAX_ROWS:
         return ""
-    sizes = f"{store} has {counted(held, 'row')} and the file adds {added}"
+    sizes = f"{store} has {counted(stored, 'row')} and the file adds {added}"
     return f"{sizes}, but a store has at most {MAX_ROWS}"
 
 

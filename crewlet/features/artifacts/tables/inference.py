@@ -113,10 +113,12 @@ class Column:
                 ways = [spelling.truth(text, lenient=True)]
                 option = ""
             elif kind == "date":
-                ways = [spelling.day(text, one) for one in _left(self.orders, order, DAY_ORDERS)]
+                ways = [
+                    spelling.day(text, one) for one in _candidates(self.orders, order, DAY_ORDERS)
+                ]
                 option = "--dates dmy or --dates mdy"
             else:
-                ways = [spelling.number(text, one) for one in _left(self.marks, mark, MARKS)]
+                ways = [spelling.number(text, one) for one in _candidates(self.marks, mark, MARKS)]
                 option = "--decimal . or --decimal ,"
             found = list(dict.fromkeys(one for one in ways if one is not None))
             if len(found) > 1:
@@ -127,7 +129,7 @@ class Column:
         return read
 
 
-def _left[T](possible: Sequence[T], preferred: T | None, every: Sequence[T]) -> Sequence[T]:
+def _candidates[T](possible: Sequence[T], preferred: T | None, every: Sequence[T]) -> Sequence[T]:
     """Return the conventions to try: `preferred` if it fits, else all `possible`, else `every`."""
     choices = possible or every
     return [preferred] if preferred is not None and preferred in choices else choices

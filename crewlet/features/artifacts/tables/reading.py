@@ -108,7 +108,7 @@ def read_sheet(data: bytes, options: Options) -> Sheet:
             why = f"line {line_of_id[row.id]} also has the id {row.id!r}"
             raise bad_file(row.line, f"{why}; name a unique column with --key, or use --no-key")
         if row.id:
-            _at(row.line, partial(limits.check_name, "a row's id", row.id))
+            _with_line_number(row.line, partial(limits.check_name, "a row's id", row.id))
         if len(json.encode(list(row.values.values()))) > limits.MAX_ROW_BYTES:
             raise bad_file(row.line, f"a row has at most {limits.MAX_ROW_BYTES // 2**10} KiB")
     return sheet
@@ -162,7 +162,7 @@ def _text_of(data: bytes, encoding: str) -> str:
     return text if fenced is None else fenced[1]
 
 
-def _at[T](line: int, check: Callable[[], T]) -> T:
+def _with_line_number[T](line: int, check: Callable[[], T]) -> T:
     """Call `check`, and add the line number to its rejection."""
     try:
         return check()
@@ -170,12 +170,12 @@ def _at[T](line: int, check: Callable[[], T]) -> T:
         raise bad_file(line, str(error)) from None
 
 
-def _names(given: Sequence[str], options: Options, sheet: Sheet) -> tuple[list[str], int | None]:
+def _names(headings: Sequence[str], options: Options, sheet: Sheet) -> tuple[list[str], int | None]:
     """Return a valid, unique name for each column, and the index of the one with the ids.
 
     A name that differs from a known column only in letter case becomes that column's name.
     """
-    spaced = [re.sub(r"[\x00-\x1f\x7f]+", " ", name).strip(" ") for name in given]
+    spaced = [re.sub(r"[\x00-\x1f\x7f]+", " ", name).strip(" ") for name in headings]
     key = _key_of(spaced, options, sheet)
     if key is not None and sheet.guessed_key:
         spaced[key] = ID
@@ -209,11 +209,11 @@ def _read_json(text: str, options: Options, sheet: Sheet) -> None:
         every = enumerate(map(str.strip, re.split(r"\r\n?|\n", text)), 1)
         lines = [(n, line) for n, line in every if line and not line.startswith(("#", "//"))]
         objects = [(n, _json_line(n, line)) for n, line in lines[: limits.MAX_ROWS + 1]]
-    given = list(dict.fromkeys(name for _, one in objects for name in one))
-    _check_width(len(given))
-    names, key = _names(given, options, sheet)
+    headings = list(dict.fromkeys(name for _, one in objects for name in one))
+    _check_width(len(headings))
+    names, key = _names(headings, options, sheet)
     sheet.rows = [SheetRow(line) for line, _ in objects]
-    for at, (source, name) in enumerate(zip(given, names, strict=True)):
+    for at, (source, name) in enumerate(zip(headings, names, strict=True)):
         values = [one.get(source) for _, one in objects]
         kind = sheet.columns[name] = options.known.get(name) or _json_kind(values)
         for row, (_, one) in zip(sheet.rows, objects, strict=True):
@@ -223,7 +223,9 @@ def _read_json(text: str, options: Options, sheet: Sheet) -> None:
             if at == key:
                 row.id = text_form or ""
             if source in one and name != ID:
-                row.values[name] = _at(row.line, partial(checked, name, kind, text_form))
+                row.values[name] = _with_line_number(
+                    row.line, partial(checked, name, kind, text_form)
+                )
     sheet.columns.pop(ID, None)
 
 

@@ -1,7 +1,8 @@
 """Deletes the checkouts of an erased conversation, and the sessions of its agent programs.
 
-A program keeps its sessions in a *home* folder. Each home is below a *place*: `HANDLE` if the
-seat's conversations share it, or `HANDLE~DIGEST` for one conversation or branch.
+A program such as Claude Code keeps its sessions in the home directory that the node gives it. That
+is inside a folder named `HANDLE` if the seat's conversations share it, or `HANDLE~DIGEST` for one
+conversation or branch.
 """
 
 import asyncio
@@ -63,32 +64,34 @@ class CheckoutEraser(Eraser):
 
     async def kept_here(self, scope: Scope) -> Iterable[Kept]:
         node = self._host.node_id
-        kept = []
+        remaining = []
         for path, record in self._checkouts(scope):
             if not record.conversation:
-                kept.append(Kept(f"{path} on {node}, which all conversations of the seat share"))
+                remaining.append(
+                    Kept(f"{path} on {node}, which all conversations of the seat share")
+                )
             elif await self._has_unpushed(path, record):
-                kept.append(Kept(f"{path} on {node}, which has work that is not pushed"))
+                remaining.append(Kept(f"{path} on {node}, which has work that is not pushed"))
         for handle in {handle for handle, _ in scope.of("session")}:
             for work in self._homes.glob(f"{handle}/*/work"):
                 if any(work.iterdir()):
-                    kept.append(
+                    remaining.append(
                         Kept(f"{work} on {node}, which all conversations of the seat share")
                     )
         for handle in {handle for handle, id in scope.of("session") if len(id) < MIN_SESSION_ID}:
             for home in self._homes_of(handle):
-                kept.append(Kept(f"{home} on {node}, where its program may keep the session"))
-        return kept
+                remaining.append(Kept(f"{home} on {node}, where its program may keep the session"))
+        return remaining
 
     async def erase_here(self, scope: Scope) -> None:
         await self._end_runs()
-        places = [folder_name(handle, name) for handle, name in scope.of("log")]
+        folder_names = [folder_name(handle, name) for handle, name in scope.of("log")]
         for path, record in self._checkouts(scope):
             if record.conversation:
-                places.append(folder_name(record.seat, record.origin.branch))
+                folder_names.append(folder_name(record.seat, record.origin.branch))
                 if workspaces := self._host.workspaces():
                     await workspaces.erase(path, record)
-        await asyncio.to_thread(self._delete_sessions, places, scope.of("session"))
+        await asyncio.to_thread(self._delete_sessions, folder_names, scope.of("session"))
 
     def _checkouts(self, scope: Scope) -> list[tuple[Path, Record]]:
         """Return the conversation's own checkouts, and those that all of a seat's turns share."""
@@ -104,10 +107,10 @@ class CheckoutEraser(Eraser):
         workspaces = self._host.workspaces()
         return workspaces is not None and await workspaces.has_own_work(path, record)
 
-    def _delete_sessions(self, places: list[str], sessions: list[tuple[str, str]]) -> None:
-        """Delete these places, and each other file that names a session, given as (seat, id)."""
-        for place in places:
-            remove_tree(self._homes / place)
+    def _delete_sessions(self, folder_names: list[str], sessions: list[tuple[str, str]]) -> None:
+        """Delete these folders, and each other file that names a session, given as (seat, id)."""
+        for name in folder_names:
+            remove_tree(self._homes / name)
         sessions = [(handle, id) for handle, id in sessions if len(id) >= MIN_SESSION_ID]
         for handle in {handle for handle, _ in sessions}:
             ids = re.compile("|".join(re.escape(id) for one, id in sessions if one == handle))

@@ -1,8 +1,8 @@
 """Cleans up after agent programs that run detached from the node, so that none runs unwatched.
 
-A *runner* is the process that keeps such a program alive. It is ended if its run has no stored row,
-or before a new turn uses its checkout. A *place* is where a seat runs one program at a time, and
-names the folder with that run's files.
+A program such as Claude Code can outlive the node's process, so it is watched by a process of its
+own, the runner. The run's files are in a `RunFolder`, in which only one program runs at a time. The
+runner is ended if its run has no stored row, or before a new turn uses its checkout.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from crewlet.turns.hooks import TurnHooks
 from crewlet.turns.notes.inbox import NoteOutcomes
 from crewlet.turns.runs.state_machine import Run
 
-SWEEP_S: Final = 5.0
+SWEEP_RUNS_S: Final = 5.0
 SWEEP_HOMES_S: Final = 3600.0
 
 log = structlog.get_logger(__name__)
@@ -41,7 +41,7 @@ async def setup(host: Host) -> Parts:
         return Parts()
     runners = host.runs.programs.machines = Runners(host, host.data)
     chores = (
-        Chore("runs", runners.sweep_runs, SWEEP_S),
+        Chore("runs", runners.sweep_runs, SWEEP_RUNS_S),
         Chore("homes", runners.sweep_homes, SWEEP_HOMES_S),
     )
     eraser = CheckoutEraser(host, host.data.resolve(), runners.sweep_runs)
@@ -54,34 +54,38 @@ class Runners:
     def __init__(self, host: Host, data: Path) -> None:
         self._host = host
         self._data = data.resolve()
-        self._known = {path.name.partition(".")[0] for path in (self._data / RUNS).glob("*")}
-        """The places that may have a run's folder.
+        self._folder_names = {path.name.partition(".")[0] for path in (self._data / RUNS).glob("*")}
+        """The names of the run folders that may exist.
 
-        Turns at any other place need no look at the disk.
+        A turn whose folder is not among them need not check the disk.
         """
-        self._clearing = asyncio.Lock()
-        self._users: dict[str, str] = {}  # the last turn of each place
+        self._clear_lock = asyncio.Lock()
+        self._last_turn_ids: dict[str, str] = {}  # by the run folder's name
 
     def enter(self, turn: Turn) -> AbstractAsyncContextManager[None] | None:
-        """Return a context that first ends any earlier program at the turn's place, or None."""
+        """Return a context that first ends any earlier program in the turn's folder, or None."""
         handle = turn.seat.handle
         company = self._host.company()
         seat = company.seat(handle)
-        place = run_folder_name(turn)
+        folder_name = run_folder_name(turn)
         if (handler := seat and company.handler_of(seat)) and handler.program:
-            self._known.add(place)
-        return self._alone(turn, place) if place in self._known else None
+            self._folder_names.add(folder_name)
+        return (
+            self._after_earlier_program(turn, folder_name)
+            if folder_name in self._folder_names
+            else None
+        )
 
     @asynccontextmanager
-    async def _alone(self, turn: Turn, place: str) -> AsyncIterator[None]:
+    async def _after_earlier_program(self, turn: Turn, folder_name: str) -> AsyncIterator[None]:
         """End an earlier program before the turn's checkout is prepared."""
-        folder = RunFolder(self._data, place)
-        self._users[place] = turn.turn_id
+        folder = RunFolder(self._data, folder_name)
+        self._last_turn_ids[folder_name] = turn.turn_id
         if adopted_by(turn) is not None:
             turn.checkpoint()  # an operator may have stopped the run
         else:
             try:
-                async with self._clearing:
+                async with self._clear_lock:
                     self._expire_notes(folder)
                     await folder.clear()
             except OSError as error:
@@ -89,9 +93,9 @@ class Runners:
                 raise SeatBlocked(f"cannot clear an earlier run ({error})", fix=fix) from None
         yield
 
-    async def clear(self, handle: str, place: str = "") -> None:
-        """End the program at this place, and delete its files. A failure is only logged."""
-        self._expire_notes(folder := RunFolder(self._data, place or handle))
+    async def clear(self, handle: str, folder_name: str = "") -> None:
+        """End the program in this run folder, and delete its files. A failure is only logged."""
+        self._expire_notes(folder := RunFolder(self._data, folder_name or handle))
         try:
             await folder.clear()
         except OSError as error:
@@ -101,14 +105,14 @@ class Runners:
         """Report the notes that people sent to a run and that it never read as undelivered."""
         host = self._host
         handle = seat_at(folder.path.name)
-        left = folder.unread()
-        if left.notes:
+        unread = folder.unread()
+        if unread.notes:
             seat = host.company().seat(handle)
-            trace = Trace.joined(left.traceparent)
-            whose = handle, seat.agent_id if seat else "", left.turn_id, trace
-            for note in left.notes:
+            trace = Trace.joined(unread.traceparent)
+            seat_and_turn = handle, seat.agent_id if seat else "", unread.turn_id, trace
+            for note in unread.notes:
                 # This publishes that the note was not delivered, in any phase or round.
-                NoteOutcomes(host.queue, host.clock, *whose)(note, False, "", 0)
+                NoteOutcomes(host.queue, host.clock, *seat_and_turn)(note, False, "", 0)
             folder.save_notes("", "", ())
 
     async def is_serving(self, node: str) -> bool:
@@ -124,31 +128,35 @@ class Runners:
             await asyncio.to_thread(delete_unused_homes, self._data, self._host.clock)
 
     async def sweep_runs(self) -> None:
-        await try_each(partial(self._sweep, place) for place in sorted(self._known))
+        await try_each(
+            partial(self._sweep, folder_name) for folder_name in sorted(self._folder_names)
+        )
 
-    async def _sweep(self, place: str) -> None:
+    async def _sweep(self, folder_name: str) -> None:
         """Check on a run that no turn is reading, as after its seat has moved or was paused.
 
         If the run is over or lost, it is ended and its folder is cleared.
         """
         host = self._host
-        folder = RunFolder(self._data, place)
-        handle = seat_at(place)
-        if self._is_used(place):
+        folder = RunFolder(self._data, folder_name)
+        handle = seat_at(folder_name)
+        if self._is_in_use(folder_name):
             return
         if not folder.path.exists():
             self._expire_notes(folder)
-            if place != handle:
-                self._known.discard(place)
-                self._users.pop(place, None)
+            if folder_name != handle:
+                self._folder_names.discard(folder_name)
+                self._last_turn_ids.pop(folder_name, None)
             return
         turns = host.turns.tally(handle).turns
         rows = (run for run in await host.runs.all(handle) if not run.over)
-        live = (run for run in rows if run.process and (run.process.folder or handle) == place)
+        live = (
+            run for run in rows if run.process and (run.process.folder or handle) == folder_name
+        )
         run = next((run for run in live if run.origin.node == host.node_id), None)
-        async with self._clearing:
+        async with self._clear_lock:
             # If the seat has had a turn during the reads above, they are out of date.
-            if self._is_used(place) or host.turns.tally(handle).turns != turns:
+            if self._is_in_use(folder_name) or host.turns.tally(handle).turns != turns:
                 return
             if run is not None and await host.runs.programs.end_if_over(run):
                 run = None
@@ -156,10 +164,10 @@ class Runners:
                 await host.runs.programs.end(run, f"lost: {why}", failed=True)
                 run = None
             if run is None:
-                await self.clear(handle, place)
+                await self.clear(handle, folder_name)
 
-    def _is_used(self, place: str) -> bool:
-        return self._host.turns.is_running(self._users.get(place, ""))
+    def _is_in_use(self, folder_name: str) -> bool:
+        return self._host.turns.is_running(self._last_turn_ids.get(folder_name, ""))
 
     async def _why_lost(self, run: Run, folder: RunFolder) -> str:
         """Return why the run can never get its turn's result, or '' if it still can.

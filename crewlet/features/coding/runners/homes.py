@@ -21,14 +21,14 @@ def delete_unused_homes(data: Path, clock: Clock) -> None:
     """
     checkouts = Workspaces(data, data, clock).records().values()
     needed = {folder_name(record.seat, record.origin.branch) for record in checkouts}
-    for place in (data / HOMES).glob("*"):
+    for folder in (data / HOMES).glob("*"):
         # A conversation's session lasts as long as its log.
-        is_of_branch = "~" in place.name and not any(place.glob(f"*/{WORK}"))
+        is_of_branch = "~" in folder.name and not any(folder.glob(f"*/{WORK}"))
         kept_for = GRACE if is_of_branch else KEPT_FOR
-        if place.name not in needed and _used_at(place) < (clock.now() - kept_for).timestamp():
-            remove_tree(place)
+        if folder.name not in needed and _used_at(folder) < (clock.now() - kept_for).timestamp():
+            remove_tree(folder)
 
 
-def _used_at(place: Path) -> float:
+def _used_at(folder: Path) -> float:
     """Return when the home was last used. `clear_home` touches `.done` before each run."""
-    return max(path.stat().st_mtime for path in (place, *place.glob("*.aside/.done")))
+    return max(path.stat().st_mtime for path in (folder, *folder.glob("*.aside/.done")))

@@ -22,7 +22,7 @@ INSTRUCTIONS: Final = ("AGENTS.md", "CLAUDE.md", ".claude/CLAUDE.md", "GEMINI.md
 INSTRUCTION_CHARS: Final = 12_000
 
 
-def state_told(notes: Sequence[str], own: int = 0) -> FeatureBriefing:
+def split_notes(notes: Sequence[str], own: int = 0) -> FeatureBriefing:
     """Split the notes about a checkout into instructions for the model and data.
 
     Only the first `own` notes are instructions, because the others may quote the repository.
@@ -32,7 +32,7 @@ def state_told(notes: Sequence[str], own: int = 0) -> FeatureBriefing:
     )
 
 
-async def checkout_told(
+async def checkout_briefing(
     workspaces: Workspaces, workspace: Workspace, limit: str, *, has_past: bool
 ) -> FeatureBriefing:
     """Return what a model is told about its checkout.
@@ -45,7 +45,7 @@ async def checkout_told(
     # The first note is dropped. It names the repository's URL, which models take for the checkout's
     # path.
     notes = ["" if line == NEW and not has_past else line for line in workspace.notes.split("\n")]
-    state = state_told(["", *notes[1:]], workspace.own_notes)
+    state = split_notes(["", *notes[1:]], workspace.own_notes)
     files = f"Your checkout is based on these files: {listed(top) or 'none yet'}"
     lines = [files, state.instructions, limit, *await _instructions(workspaces, workspace, paths)]
     return FeatureBriefing("\n".join(filter(None, lines)), state.data)

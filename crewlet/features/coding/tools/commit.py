@@ -13,7 +13,7 @@ from crewlet.features.coding.tools.files import Refusal
 from crewlet.features.coding.tools.shell import Shell, output_of
 from crewlet.turns.contract.branch import listed, shown
 
-COMMIT_S: Final = 300.0
+COMMIT_TIMEOUT_S: Final = 300.0
 
 # Prints a line `KIND NAME` for each thing that could spoil the commit, such as `conflict a.py`.
 # One script finds all kinds, because each start of the sandbox costs time. $1 is the base.
@@ -92,7 +92,7 @@ async def commit_all(
     in the sandbox is left out. `kept` is as for `staging`. Raises Refusal.
     """
     script = _git_with("core.quotePath=false") + _OBSTACLES
-    probe = await shell.run(script, f"origin/{base}", timeout_s=COMMIT_S, by="node")
+    probe = await shell.run(script, f"origin/{base}", timeout_s=COMMIT_TIMEOUT_S, by="node")
     obstacles = os.fsdecode(probe.stdout)
 
     def found(kind: str) -> list[str]:
@@ -114,22 +114,25 @@ async def commit_all(
         )
     commit = staging(kept) + _COMMIT
     script = commit if hooks else _git_with("core.hooksPath=/dev/null") + commit
-    ended = await shell.run(
-        script, message.strip(), timeout_s=COMMIT_S, by="agent" if hooks else "node"
+    result = await shell.run(
+        script, message.strip(), timeout_s=COMMIT_TIMEOUT_S, by="agent" if hooks else "node"
     )
     commit_hooks = [name for name in found("hook") if name != "pre-push"]
     left_out: Sequence[str] = () if hooks else commit_hooks
     notes = []
-    if hooks and (missing := _missing_tool(ended)):
+    if hooks and (missing := _missing_tool(result)):
         lacks = f"A hook needs a tool that the sandbox lacks: {shown(missing)}"
         if not may_skip:
             raise Refusal(f"Not pushed. {lacks}\nInstall it, or ask for it in `workspace.setup`.")
         notes.append(lacks)
-        ended, left_out = await _without_fewest(shell, commit, message, commit_hooks) or (ended, ())
-    if ended.code == _NO_MESSAGE:
+        result, left_out = await _commit_skipping_hooks(shell, commit, message, commit_hooks) or (
+            result,
+            (),
+        )
+    if result.code == _NO_MESSAGE:
         raise Refusal("There are changes, so `message` is needed for their commit.")
-    if ended.code != 0:
-        why = output_of(ended) or "no output"
+    if result.code != 0:
+        why = output_of(result) or "no output"
         raise Refusal(f"Not pushed: git or a hook refused the commit. Correct this first:\n{why}")
     if skipped := [name for name in found("hook") if name in ("pre-push", *left_out)]:
         notes.append(f"These hooks of the repository did not run: {listed(skipped)}.")
@@ -144,7 +147,7 @@ async def commit_all(
     return notes
 
 
-async def _without_fewest(
+async def _commit_skipping_hooks(
     shell: Shell, commit: str, message: str, hooks: Sequence[str]
 ) -> tuple[ProcessResult, Sequence[str]] | None:
     """Commit while leaving out as few hooks as possible. Return the result and those hooks.
@@ -155,15 +158,15 @@ async def _without_fewest(
     for count in range(1, len(hooks) + 1):
         for names in combinations(hooks, count):
             arguments = (message.strip(), " ".join(names))
-            ended = await shell.run(_OTHER_HOOKS + commit, *arguments, timeout_s=COMMIT_S)
-            if not _missing_tool(ended):
-                return ended, names
+            result = await shell.run(_OTHER_HOOKS + commit, *arguments, timeout_s=COMMIT_TIMEOUT_S)
+            if not _missing_tool(result):
+                return result, names
     return None
 
 
-def _missing_tool(ended: ProcessResult) -> str:
+def _missing_tool(result: ProcessResult) -> str:
     """Return the error of a hook that could not start its tool, or ''."""
-    found = _TOOL_MISSING.search(output_of(ended)) if ended.code == 1 else None
+    found = _TOOL_MISSING.search(output_of(result)) if result.code == 1 else None
     return found[1] if found else ""
 
 

@@ -62,22 +62,22 @@ class CodingToolSource:
     """The tool source for the checkouts of `agent` and `program` seats."""
 
     def __init__(self) -> None:
-        self._benches: dict[Path, Workbench] = {}
-        self._worked: dict[str, WorkspaceSpec] = {}
+        self._workbenches: dict[Path, Workbench] = {}
+        self._verified_sandboxes: dict[str, WorkspaceSpec] = {}
         """For each seat, the workspace settings with which its sandbox has been seen to start."""
 
     def enter(self, turn: Turn) -> AbstractAsyncContextManager[object] | None:
         """Return the context that opens the turn's workspace, or None if it needs none.
 
-        If the turn needs a sandbox, `setup` or the coding tools, that is `_working`. A turn that
-        takes over a program which is at work in the checkout only gets that checkout.
+        If the turn needs a sandbox, `setup` or the coding tools, that is `_open_checkout`. A turn
+        that takes over a program which is at work in the checkout only gets that checkout.
         """
         spec = spec_of(turn)
         block = enter_workspace(turn)
         if adopted_by(turn) is not None and _spec_for_tools(turn) is None:
             return block
         prepares = block is not None and spec is not None and (_is_sandboxed(turn) or spec.setup)
-        return self._working(turn) if prepares or _is_reported(turn) else block
+        return self._open_checkout(turn) if prepares or _is_reported(turn) else block
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
         """Return the turn's coding tools.
@@ -92,21 +92,21 @@ class CodingToolSource:
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         spec = _spec_for_tools(turn)
         workspace = open_workspace(turn)
-        bench = None if workspace is None else self._benches.get(workspace.path)
-        if bench is None:
+        workbench = None if workspace is None else self._workbenches.get(workspace.path)
+        if workbench is None:
             return ToolResult(f"{name} works only in a turn that has a checkout.", failed=True)
         # A new revision of the company may have removed the tool, or may no longer allow it without
         # a sandbox.
         if spec is None or all(tool.name != name for tool in await self.tools(turn)):
             return ToolResult(f"This seat no longer has {name}.", failed=True)
-        return await bench.call(name, arguments, spec)
+        return await workbench.call(name, arguments, spec)
 
     async def prepare(self, turn: Turn, name: str) -> None:
         spec = _spec_for_tools(turn)
         workspace = open_workspace(turn)
-        bench = None if workspace is None else self._benches.get(workspace.path)
-        if spec is not None and bench is not None:
-            await bench.prepare(turn, name, spec)
+        workbench = None if workspace is None else self._workbenches.get(workspace.path)
+        if spec is not None and workbench is not None:
+            await workbench.prepare(turn, name, spec)
 
     async def needs_approval(self, turn: Turn, name: str) -> bool:
         """Whether this is a push that changes the forge's CI configuration.
@@ -115,10 +115,10 @@ class CodingToolSource:
         """
         spec = _spec_for_tools(turn)
         workspace = open_workspace(turn)
-        bench = None if workspace is None else self._benches.get(workspace.path)
-        if name != offer.PUSH.name or spec is None or bench is None:
+        workbench = None if workspace is None else self._workbenches.get(workspace.path)
+        if name != offer.PUSH.name or spec is None or workbench is None:
             return False
-        return await bench.needs_approval(spec)
+        return await workbench.needs_approval(spec)
 
     async def preview(
         self, turn: Turn, name: str, arguments: Mapping[str, Any]
@@ -126,10 +126,10 @@ class CodingToolSource:
         """Return what the approver of a call is shown: for a push, all that it publishes."""
         spec = _spec_for_tools(turn)
         workspace = open_workspace(turn)
-        bench = None if workspace is None else self._benches.get(workspace.path)
-        if name != offer.PUSH.name or spec is None or bench is None:
+        workbench = None if workspace is None else self._workbenches.get(workspace.path)
+        if name != offer.PUSH.name or spec is None or workbench is None:
             return arguments
-        return await bench.preview(arguments, spec)
+        return await workbench.preview(arguments, spec)
 
     async def text(self, turn: Turn) -> str:
         """Return the result of `told` as one text."""
@@ -151,7 +151,7 @@ class CodingToolSource:
         if spec is None or agents is None or agents.workspaces is None:
             closed = [IN_SANDBOX] if _is_sandboxed(turn) else []
             notes = [*closed, *workspace.notes.split("\n")]
-            return briefing.state_told(notes, len(closed) + workspace.own_notes)
+            return briefing.split_notes(notes, len(closed) + workspace.own_notes)
         session = await agent_session(turn)
         if spec.tools == PRIVATE and not session.insiders:
             return FeatureBriefing()
@@ -159,10 +159,12 @@ class CodingToolSource:
         if spec.tools == "insiders" and not session.insiders:
             limit = OUTSIDER  # the sentence that tells the model what it may not do
         has_past = bool(session.log.state.earlier or session.log.state.rounds)
-        return await briefing.checkout_told(agents.workspaces, workspace, limit, has_past=has_past)
+        return await briefing.checkout_briefing(
+            agents.workspaces, workspace, limit, has_past=has_past
+        )
 
     @asynccontextmanager
-    async def _working(self, turn: Turn) -> AsyncIterator[None]:
+    async def _open_checkout(self, turn: Turn) -> AsyncIterator[None]:
         """Open the checkout and its sandbox for the turn, and register its tools' `Workbench`."""
         async with workspace_for(turn) as workspace, _cache_for(turn) as cache:
             if _is_reported(turn):
@@ -181,12 +183,12 @@ class CodingToolSource:
                     lazy = LazySetup(shell)
                 elif note := (await prepared(turn, shell)).note:
                     state_of(turn).workspace = with_note(open_workspace(turn) or workspace, note)
-                bench = Workbench(agents.workspaces, workspace, shell, turn, lazy)
-                self._benches[workspace.path] = bench
+                workbench = Workbench(agents.workspaces, workspace, shell, turn, lazy)
+                self._workbenches[workspace.path] = workbench
                 try:
                     yield
                 finally:
-                    del self._benches[workspace.path]
+                    del self._workbenches[workspace.path]
                     await spare.close()
 
     async def _try_sandbox(self, turn: Turn, shell: Shell) -> None:
@@ -196,13 +198,13 @@ class CodingToolSource:
         settings have worked on this node before.
         """
         spec = spec_of(turn) or WorkspaceSpec()
-        is_known = self._worked.get(turn.seat.handle) == spec
+        is_known = self._verified_sandboxes.get(turn.seat.handle) == spec
         # With a `wrapper` it is tried each time, because a container engine may stop at any time.
         if is_known and runs_model(turn) and not spec.wrapper:
             require_sandbox(turn)
         elif spec.is_closed:
             await try_sandbox(turn, shell)
-            self._worked[turn.seat.handle] = spec
+            self._verified_sandboxes[turn.seat.handle] = spec
 
 
 @asynccontextmanager

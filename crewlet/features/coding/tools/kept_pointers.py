@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from crewlet.agents.workspaces.pointers import Pointer, moved_pointer
-from crewlet.features.coding.tools.commit import COMMIT_S
+from crewlet.features.coding.tools.commit import COMMIT_TIMEOUT_S
 from crewlet.features.coding.tools.files import Refusal
 from crewlet.features.coding.tools.shell import Shell, output_of
 
@@ -30,15 +30,15 @@ async def kept_pointers(shell: Shell, root: Path) -> list[Pointer]:
     git = partial(_git, shell)
     found = [
         await moved_pointer(git, partial(git, "-C", name), name, commit)
-        for commit, name in await _differing(shell)
+        for commit, name in await _moved_submodules(shell)
     ]
     kept = [one for one in found if one]
-    if unclear := [_both_steps(one) for one in kept if one.is_unclear]:
+    if unclear := [_how_to_choose(one) for one in kept if one.is_unclear]:
         raise Refusal(" ".join(["Not pushed.", *unclear, "Then push again."]))
     return kept
 
 
-def _both_steps(pointer: Pointer) -> str:
+def _how_to_choose(pointer: Pointer) -> str:
     """Tell the agent how to keep either commit: the submodule's, or the branch's."""
     name = shlex.quote(pointer.name)
     return (
@@ -49,9 +49,11 @@ def _both_steps(pointer: Pointer) -> str:
     )
 
 
-async def _differing(shell: Shell) -> list[tuple[str, str]]:
+async def _moved_submodules(shell: Shell) -> list[tuple[str, str]]:
     """The pointer and the name of each submodule that is at another commit."""
-    declared = await shell.git("config", "-z", "--file=.gitmodules", "--list", timeout_s=COMMIT_S)
+    declared = await shell.git(
+        "config", "-z", "--file=.gitmodules", "--list", timeout_s=COMMIT_TIMEOUT_S
+    )
     paths = re.findall(r"\.path\n([^\0]+)", os.fsdecode(declared.stdout + declared.tail))
     inside = [f":(top,literal){path}" for path in paths]
     if not inside:
@@ -62,7 +64,7 @@ async def _differing(shell: Shell) -> list[tuple[str, str]]:
 
 async def _git(shell: Shell, *args: str, stdin: bytes = b"") -> str:
     script = 'input=$1; shift; printf %s "$input" | git "$@"'
-    ended = await shell.run(script, stdin.decode(), *args, timeout_s=COMMIT_S, by="node")
-    if ended.code != 0 or ended.dropped:
-        raise Refusal(f"Not pushed: git cannot compare the submodules. {output_of(ended)}")
-    return os.fsdecode(ended.stdout + ended.tail)
+    result = await shell.run(script, stdin.decode(), *args, timeout_s=COMMIT_TIMEOUT_S, by="node")
+    if result.code != 0 or result.dropped:
+        raise Refusal(f"Not pushed: git cannot compare the submodules. {output_of(result)}")
+    return os.fsdecode(result.stdout + result.tail)

@@ -25,10 +25,10 @@ from crewlet.turns.contract.branch import listed, shown
 from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
 
-TRIAL_S: Final = 300.0
+SANDBOX_START_TIMEOUT_S: Final = 300.0
 """The time limit for starting the sandbox. A container engine may have to fetch its image."""
 
-SETUP_S: Final = 1800.0
+SETUP_TIMEOUT_S: Final = 1800.0
 SHOWN_CHARS: Final = 300
 NOT_FOUND: Final = 127
 """The shell's exit code for a command that does not exist."""
@@ -54,12 +54,12 @@ async def try_sandbox(turn: Turn, shell: Shell) -> None:
     await asyncio.to_thread(toolchains.installed)  # the first look at the PATH may be slow
     try:
         with activity(turn, "starts its sandbox"):
-            ended = await shell.run("true", timeout_s=TRIAL_S)
+            result = await shell.run("true", timeout_s=SANDBOX_START_TIMEOUT_S)
     except (OSError, ValueError) as error:
         raise SeatBlocked(f"the sandbox does not start ({error})", fix=fix) from None
     turn.checkpoint()
-    if ended.code != 0:
-        raise SeatBlocked(f"the sandbox does not start ({_last(ended)})", fix=fix)
+    if result.code != 0:
+        raise SeatBlocked(f"the sandbox does not start ({_last_output(result)})", fix=fix)
 
 
 async def prepared(turn: Turn, shell: Shell) -> SetUp:
@@ -93,38 +93,46 @@ async def set_up(
         return SetUp()
     log.info("workspace_setup_started", seat=turn.seat.handle, path=str(workspace.path))
     base = f"origin/{workspace.base}...HEAD"
-    has_commits = (await shell.git("diff", "--quiet", base, timeout_s=TRIAL_S)).code == 1
+    has_commits = (
+        await shell.git("diff", "--quiet", base, timeout_s=SANDBOX_START_TIMEOUT_S)
+    ).code == 1
     has_edits = checkout is not None and bool(await checkout.unpushed())
     with activity(turn, _RUNS_SETUP):
         await _fill_cache(turn, workspace)
         if checkout is not None:
             await (await checkout.snapshot()).take()
-        ended = await _run(turn, shell, workspace, script)
+        result = await _run(turn, shell, workspace, script)
     # A review pushes nothing, and a failed run leaves nothing that is worth a push.
-    may_push_own = (has_commits or has_edits) and ended.code == 0 and not state_of(turn).reviews
-    note = await _undo(turn, workspace, checkout, script, may_push_own) if checkout else ""
+    may_push_own = (has_commits or has_edits) and result.code == 0 and not state_of(turn).reviews
+    note = (
+        await _undo_setup_changes(turn, workspace, checkout, script, may_push_own)
+        if checkout
+        else ""
+    )
     turn.checkpoint()
-    if ended.code == 0:
+    if result.code == 0:
         with suppress(OSError):
             if not done.parent.is_symlink():
                 remove_tree(done)
                 packages.mkdir(parents=True)
         return SetUp(note)
     if done.is_dir():  # a script may work only in a new checkout
-        return SetUp(f"The packages may be out of date, because {_problem(ended)}", has_failed=True)
+        return SetUp(
+            f"The packages may be out of date, because {_problem(result)}", has_failed=True
+        )
     if has_commits:  # the branch differs from its base, which may be the cause
-        return SetUp(f"On this branch, {_problem(ended)}", has_failed=True)
+        return SetUp(f"On this branch, {_problem(result)}", has_failed=True)
     if checkout is not None and has_edits:
         on_base, _ = await _run_on_base(turn, workspace, checkout, script)
         if on_base.code == 0:
             works = f"It is `{script}`, and works on {workspace.base} without them."
-            return SetUp(f"With your edits, {_problem(ended)}\n{works}", has_failed=True)
-        ended = on_base
+            return SetUp(f"With your edits, {_problem(result)}\n{works}", has_failed=True)
+        result = on_base
     lacking = checkout.unfilled.values() if checkout else ()
-    raise SeatBlocked(" ".join([_problem(ended), *lacking]), fix=_fix_for(turn, ended))
+    raise SeatBlocked(" ".join([_problem(result), *lacking]), fix=_fix_for(turn, result))
 
 
-async def _undo(
+async def _undo_setup_changes(
     turn: Turn, workspace: Workspace, checkout: Checkout, script: str, has_work: bool
 ) -> str:
     """Keep what the script has done out of the next push, and return what the turn must know.
@@ -133,20 +141,20 @@ async def _undo(
     ignored them, the push would lack them, and the check would pass because it runs the script too.
     So in a checkout that `has_work`, a new file is ignored only if the base gets it as well.
     """
-    own: list[str] = []
+    generated_from_work: list[str] = []
 
     async def of_base(new: list[str]) -> list[str]:
-        ended, missing = await _run_on_base(turn, workspace, checkout, script, new)
-        own.extend(missing if ended.code == 0 else ())
-        return sorted(set(new) - set(own))
+        result, missing = await _run_on_base(turn, workspace, checkout, script, new)
+        generated_from_work.extend(missing if result.code == 0 else ())
+        return sorted(set(new) - set(generated_from_work))
 
     undone = await (await checkout.snapshot()).restore(of_base if has_work else None)
     notes = []
     if undone:
         names = listed([shown(name) for name in undone])
         notes.append(f"What `workspace.setup` changed in {names} was undone.")
-    if own:
-        names = listed([shown(name) for name in own])
+    if generated_from_work:
+        names = listed([shown(name) for name in generated_from_work])
         made = f"`workspace.setup` has made {names} from your changes"
         notes.append(f"{made}. Commit that, or add it to .gitignore if it is not to be pushed.")
     return " ".join(notes)
@@ -180,26 +188,26 @@ async def _run_on_base(
         there = structs.replace(workspace, path=path, writable=(path,))
         shell = Shell(structs.replace(job, workspace=there), path, home, workspace.cache)
         with activity(turn, _RUNS_SETUP):
-            ended = await _run(turn, shell, there, script)
+            result = await _run(turn, shell, there, script)
         missing = [name for name in names if not (path / name).exists(follow_symlinks=False)]
     turn.checkpoint()
-    return ended, missing
+    return result, missing
 
 
-def _problem(ended: ProcessResult) -> str:
-    how = "took too long" if ended.code is None else f"failed with exit {ended.code}"
-    return f"`workspace.setup` {how}: {_last(ended)}"
+def _problem(result: ProcessResult) -> str:
+    how = "took too long" if result.code is None else f"failed with exit {result.code}"
+    return f"`workspace.setup` {how}: {_last_output(result)}"
 
 
-def _fix_for(turn: Turn, ended: ProcessResult) -> str:
+def _fix_for(turn: Turn, result: ProcessResult) -> str:
     """Return advice for the operator on a `setup` that has failed."""
     from crewlet.agents.gateway.closed_doors import socket_advice  # they import httpx2
     from crewlet.agents.gateway.turn_gateway import fix_of_last_refusal
 
     spec = job_of(turn).spec
-    if spec.is_closed and (advice := socket_advice(output_of(ended), spec.hosts)):
+    if spec.is_closed and (advice := socket_advice(output_of(result), spec.hosts)):
         return advice
-    if ended.code == NOT_FOUND:
+    if result.code == NOT_FOUND:
         return "install that program; if it works in your shell, add its folder to `workspace.read`"
     if refused := fix_of_last_refusal(turn):
         return f"{refused}, or correct the command"
@@ -212,28 +220,28 @@ def _fix_for(turn: Turn, ended: ProcessResult) -> str:
 async def _run(turn: Turn, shell: Shell, workspace: Workspace, script: str) -> ProcessResult:
     """Run the script. If it fails, discard the cache of packages and try once more."""
     clock = asyncio.get_running_loop().time
-    deadline = clock() + min(SETUP_S, _half_of(turn))
+    deadline = clock() + min(SETUP_TIMEOUT_S, _half_of_time_left(turn))
     run = partial(shell.run, f"set -e; {script}", by="setup")
-    ended = await run(timeout_s=deadline - clock())
+    result = await run(timeout_s=deadline - clock())
     agents = agents_of(turn)
-    if not ended.code or workspace.cache is None or agents is None or agents.workspaces is None:
-        return ended
+    if not result.code or workspace.cache is None or agents is None or agents.workspaces is None:
+        return result
     with suppress(OSError):
         if await agents.workspaces.caches.discard(workspace.cache):
             return await run(timeout_s=deadline - clock())
-    return ended
+    return result
 
 
-def _half_of(turn: Turn) -> float:
+def _half_of_time_left(turn: Turn) -> float:
     """Return half of the turn's remaining seconds, as the time limit for `setup`.
 
     If the turn itself timed out, its messages would lose an attempt.
     """
     agents = agents_of(turn)
     if turn.deadline is None or agents is None:
-        return turn.timeout_s / 2 or SETUP_S
+        return turn.timeout_s / 2 or SETUP_TIMEOUT_S
     return (turn.deadline - agents.clock.now()).total_seconds() / 2
 
 
-def _last(ended: ProcessResult) -> str:
-    return last_words(output_of(ended), SHOWN_CHARS)
+def _last_output(result: ProcessResult) -> str:
+    return last_words(output_of(result), SHOWN_CHARS)

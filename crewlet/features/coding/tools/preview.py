@@ -9,7 +9,7 @@ from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.pointers import Pointer
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.company.sections.forge import CI_FILES
-from crewlet.features.coding.tools.commit import COMMIT_S, staging
+from crewlet.features.coding.tools.commit import COMMIT_TIMEOUT_S, staging
 from crewlet.features.coding.tools.files import Refusal
 from crewlet.features.coding.tools.shell import Shell, output_of
 from crewlet.turns.contract.branch import shown
@@ -37,7 +37,9 @@ async def preview_of(
     `head` is the checkout's commit, or '' if it has none. `kept` has the submodule pointers that
     the commit must leave as they are. Raises Refusal and GitFailed.
     """
-    ended = await shell.run(f"{_SNAPSHOT}{staging(kept)}\ngit write-tree", timeout_s=COMMIT_S)
+    ended = await shell.run(
+        f"{_SNAPSHOT}{staging(kept)}\ngit write-tree", timeout_s=COMMIT_TIMEOUT_S
+    )
     if ended.code != 0 or not (
         tree_id := re.search(rb"([0-9a-f]{40,64})\n(crewlet: .*\n?)*\Z", ended.stdout + ended.tail)
     ):

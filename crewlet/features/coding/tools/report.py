@@ -29,7 +29,7 @@ from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
 
 NOTE: Final = "branch"
-"""The key of the conversation log's note that stores `Seen`."""
+"""The key of the conversation log's note that stores `PushState`."""
 
 NOT_PUSHED: Final = (
     "Your answer was not sent yet, because the checkout has work that is not pushed: {unpushed}. "
@@ -39,7 +39,7 @@ NOT_PUSHED: Final = (
 _UNREADABLE: Final = (GitFailed, Damaged, SeatBlocked, OSError)
 
 
-class Seen(Struct, kw_only=True, omit_defaults=True):
+class PushState(Struct, kw_only=True, omit_defaults=True):
     """What is known of a turn's pushes. It is kept in the conversation log, so a rerun has it.
 
     - `start`: the row of the log at which the turn began.
@@ -68,27 +68,27 @@ async def reporting(
     state.branch = None
     state.has_pushed = False
     log = (await agent_session(turn, flush=False)).log
-    seen = _seen(log)
-    if seen.start != log.start:
+    pushes = _load_push_state(log)
+    if pushes.start != log.start:
         checkout = workspaces.checkout_of(workspace)
-        seen = Seen(start=log.start, before=checkout.fetched_head, refused=seen.refused)
+        pushes = PushState(start=log.start, before=checkout.fetched_head, refused=pushes.refused)
         if adopted_by(turn) is None and not checkout.is_new:
             with suppress(*_UNREADABLE):
-                seen.left = await checkout.unpushed()
-        await _save(log, seen)
+                pushes.left = await checkout.unpushed()
+        await _save_push_state(log, pushes)
     try:
         yield
     # A stopped turn must still report on its item what it has left.
     except TurnStopped:
         # In an adopted turn the agent program may still be running.
         if adopted_by(turn) is None:
-            await _read(turn, workspaces, workspace, spec, seen)
+            await _read_branch(turn, workspaces, workspace, spec, pushes)
         raise
-    await _read(turn, workspaces, workspace, spec, seen)
+    await _read_branch(turn, workspaces, workspace, spec, pushes)
 
 
-async def _read(
-    turn: Turn, workspaces: Workspaces, workspace: Workspace, spec: WorkspaceSpec, seen: Seen
+async def _read_branch(
+    turn: Turn, workspaces: Workspaces, workspace: Workspace, spec: WorkspaceSpec, pushes: PushState
 ) -> None:
     """Read the state of the branch into the turn's state, with the line that reports it."""
     state = state_of(turn)
@@ -100,10 +100,10 @@ async def _read(
     except _UNREADABLE as error:
         state.work = f"unknown whether anything was pushed: {shown(str(error))}"
         return
-    branch = structs.replace(branch, others=tuple(sorted({*seen.others, *branch.others})))
+    branch = structs.replace(branch, others=tuple(sorted({*pushes.others, *branch.others})))
     state.branch = branch
-    state.work = branch.line(seen.before)
-    state.has_pushed = branch.was_pushed_since(seen.before)
+    state.work = branch.line(pushes.before)
+    state.has_pushed = branch.was_pushed_since(pushes.before)
 
 
 async def review_unpushed(turn: Turn, log: ConversationLog) -> str:
@@ -114,16 +114,16 @@ async def review_unpushed(turn: Turn, log: ConversationLog) -> str:
     branch = state_of(turn).branch
     if branch is None or (spec := spec_of(turn)) is None:
         return ""
-    seen = _seen(log)
+    pushes = _load_push_state(log)
     may_ask = "push" in spec.approve or bool(spec.forge)
     is_refused = may_ask and _has_unmade_push(log.state)
-    seen.refused = bool(branch.unpushed) and (seen.refused or is_refused)
-    seen.others = branch.others
-    goes_back = _goes_back(branch, seen, log.state)
-    goes_back = goes_back and await allows_push(turn, spec, HEADS + branch.name)
-    seen.sent_back = seen.sent_back or goes_back
-    await _save(log, seen)
-    if not goes_back:
+    pushes.refused = bool(branch.unpushed) and (pushes.refused or is_refused)
+    pushes.others = branch.others
+    asks_to_push = _should_ask_to_push(branch, pushes, log.state)
+    asks_to_push = asks_to_push and await allows_push(turn, spec, HEADS + branch.name)
+    pushes.sent_back = pushes.sent_back or asks_to_push
+    await _save_push_state(log, pushes)
+    if not asks_to_push:
         return ""
     how = f"Call {offer.PUSH.name}." if runs_model(turn) else "Commit it and run `git push`."
     if spec.check:
@@ -133,29 +133,29 @@ async def review_unpushed(turn: Turn, log: ConversationLog) -> str:
 
 def was_sent_back(log: ConversationLog) -> bool:
     """Whether an answer of this turn has gone back because of unpushed work."""
-    seen = _seen(log)
-    return seen.start == log.start and seen.sent_back
+    pushes = _load_push_state(log)
+    return pushes.start == log.start and pushes.sent_back
 
 
-def _goes_back(branch: Branch, seen: Seen, logged: LogState) -> bool:
+def _should_ask_to_push(branch: Branch, pushes: PushState, logged: LogState) -> bool:
     """Whether the agent should be asked to push.
 
     It is not asked if the unpushed work was there before and this turn has edited nothing. A turn
     that only answers a question must not push what a stopped turn has left.
     """
-    if not branch.unpushed or seen.sent_back or seen.refused:
+    if not branch.unpushed or pushes.sent_back or pushes.refused:
         return False
     made = (write.tool for write in logged.writes.values() if write.status != "failed")
-    return branch.unpushed != seen.left or "edit" in map(offer.RULES.get, made)
+    return branch.unpushed != pushes.left or "edit" in map(offer.RULES.get, made)
 
 
-def _seen(log: ConversationLog) -> Seen:
-    return msgspec.json.decode(log.note(NOTE) or "{}", type=Seen)
+def _load_push_state(log: ConversationLog) -> PushState:
+    return msgspec.json.decode(log.note(NOTE) or "{}", type=PushState)
 
 
-async def _save(log: ConversationLog, seen: Seen) -> None:
-    if seen != _seen(log):
-        await log.stage(Note(key=NOTE, text=msgspec.json.encode(seen).decode()))
+async def _save_push_state(log: ConversationLog, pushes: PushState) -> None:
+    if pushes != _load_push_state(log):
+        await log.stage(Note(key=NOTE, text=msgspec.json.encode(pushes).decode()))
 
 
 def _has_unmade_push(logged: LogState) -> bool:

@@ -14,11 +14,11 @@ from crewlet.features.coding.tools.files import MAX_CHARS, Refusal, WideText
 from crewlet.features.coding.tools.shell import Shell, output_of
 from crewlet.turns.contract.branch import listed
 
-SEARCH_S: Final = 30.0
+SEARCH_TIMEOUT_S: Final = 30.0
 MATCH_CHARS: Final = 300
 MAX_GLOBS: Final = 100
 
-MORE: Final = "[there is more; narrow the search]"
+MORE_NOTICE: Final = "[there is more; narrow the search]"
 
 _GAP: Final = "--"
 """The line that git prints between two groups of matches."""
@@ -120,23 +120,23 @@ class FileSearch:
     async def _grep(self, script: str, *options: str) -> list[str]:
         """Run one of the scripts above with these options, and return its lines without repeats."""
         script = f"{script}; {_UNLESS_FAILED}"
-        ended = await self._shell.run(
-            script, *options, "--", *self._pathspecs, timeout_s=SEARCH_S, by="node"
+        result = await self._shell.run(
+            script, *options, "--", *self._pathspecs, timeout_s=SEARCH_TIMEOUT_S, by="node"
         )
-        if ended.code is None:
-            raise Refusal(f"The search did not end within {SEARCH_S:.0f} s; narrow `path`.")
-        if ended.code == _GIT_FAILED:
-            raise Refusal(f"{output_of(ended)}\nIn `pattern`, write \\( for a plain ( and so on.")
-        if ended.code != 0:
-            raise Refusal(f"The search could not run: {output_of(ended)}")
-        lines = ended.stdout.decode(errors="replace").split("\n")[:-1]
-        found = _once([line.removesuffix("\r") for line in lines])
-        if ended.tail:
-            return [*(found or [ended.stdout.decode(errors="replace")]), MORE]
+        if result.code is None:
+            raise Refusal(f"The search did not end within {SEARCH_TIMEOUT_S:.0f} s; narrow `path`.")
+        if result.code == _GIT_FAILED:
+            raise Refusal(f"{output_of(result)}\nIn `pattern`, write \\( for a plain ( and so on.")
+        if result.code != 0:
+            raise Refusal(f"The search could not run: {output_of(result)}")
+        lines = result.stdout.decode(errors="replace").split("\n")[:-1]
+        found = _without_repeats([line.removesuffix("\r") for line in lines])
+        if result.tail:
+            return [*(found or [result.stdout.decode(errors="replace")]), MORE_NOTICE]
         return found
 
 
-def _once(lines: Sequence[str]) -> list[str]:
+def _without_repeats(lines: Sequence[str]) -> list[str]:
     """Remove the lines that both searches have found, and keep git's `--` between the rest."""
     found: list[str] = []
     seen = {_GAP}
@@ -184,5 +184,5 @@ def _page(lines: Sequence[str]) -> str:
     hidden, note = files.masked("\n".join(lines))
     text = "\n".join(line[:MATCH_CHARS] for line in hidden.split("\n"))
     if len(text) > MAX_CHARS:
-        text = text[: text.rindex("\n", 0, MAX_CHARS) + 1] + MORE
+        text = text[: text.rindex("\n", 0, MAX_CHARS) + 1] + MORE_NOTICE
     return text + note

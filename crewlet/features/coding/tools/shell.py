@@ -115,7 +115,7 @@ class Shell:
         )
         recipe = spare and recipe_of(argv, variables, self._checkout, [self._checkout, *writable])
         async with watched(self._job, self._home, self._cache) as command:
-            ended = await run_process(
+            result = await run_process(
                 argv,
                 variables,
                 self._checkout,
@@ -129,19 +129,19 @@ class Shell:
         if spare and recipe and expects_more:
             spare.start(recipe)
         if command.note:
-            return structs.replace(ended, code=KILLED, stderr=f"error: {command.note}")
-        return ended if by == "node" else self._explained(ended, hidden)
+            return structs.replace(result, code=KILLED, stderr=f"error: {command.note}")
+        return result if by == "node" else self._explained(result, hidden)
 
-    def _explained(self, ended: ProcessResult, hidden: list[Path]) -> ProcessResult:
+    def _explained(self, result: ProcessResult, hidden: list[Path]) -> ProcessResult:
         """Add the settings that would open the hosts and paths that the sandbox refused."""
         from crewlet.agents.gateway.closed_doors import explained  # it imports httpx2
 
-        output = (ended.stdout + ended.tail).decode("utf-8", "replace")
+        output = (result.stdout + result.tail).decode("utf-8", "replace")
         if not (lines := explained(self._job, output, hidden)):
-            return ended
+            return result
         # They come last, because a question to a person has only the end of an output.
         gap = "\n" if output and not output.endswith("\n") else ""
-        return structs.replace(ended, tail=ended.tail + f"{gap}{lines}".encode())
+        return structs.replace(result, tail=result.tail + f"{gap}{lines}".encode())
 
     async def git(self, *args: str, timeout_s: float) -> ProcessResult:
         """Run git in the sandbox, without hooks.
@@ -153,30 +153,30 @@ class Shell:
         return await self.run(script, *args, timeout_s=timeout_s, by="node")
 
 
-def output_of(ended: ProcessResult) -> str:
+def output_of(result: ProcessResult) -> str:
     """Return the output without secrets.
 
     A long one keeps its start, and its end with the errors.
     """
-    text, note = all_output(ended)
-    return without_middle(text, ended.dropped) + note
+    text, note = all_output(result)
+    return without_middle(text, result.dropped) + note
 
 
-def all_output(ended: ProcessResult) -> tuple[str, str]:
+def all_output(result: ProcessResult) -> tuple[str, str]:
     """Return the kept output with secrets masked, and a note that says so, or ''."""
-    if ended.dropped:
-        head, head_note = masked(ended.stdout.decode("utf-8", "replace"))
-        tail, tail_note = masked(ended.tail.decode("utf-8", "replace"))
+    if result.dropped:
+        head, head_note = masked(result.stdout.decode("utf-8", "replace"))
+        tail, tail_note = masked(result.tail.decode("utf-8", "replace"))
         # A secret that is cut is not recognised, so the text next to the cut goes too.
         margin = max(map(len, known_secrets()), default=0) + _TOKEN_CHARS
-        gap = f"[about {ended.dropped} bytes were not kept]"
+        gap = f"[about {result.dropped} bytes were not kept]"
         text, note = f"{head[:-margin]}\n{gap}\n{tail[margin:]}", head_note or tail_note
     else:
-        text, note = masked((ended.stdout + ended.tail).decode("utf-8", "replace"))
-    stderr = redacted_for_storage(ended.stderr)  # of bwrap or the shell
+        text, note = masked((result.stdout + result.tail).decode("utf-8", "replace"))
+    stderr = redacted_for_storage(result.stderr)  # of bwrap or the shell
     # The shell's warnings come before the script's output, because readers take the last line for
     # the result. Only the reason for a kill comes last.
-    parts = (text, stderr) if ended.code == KILLED else (stderr, text)
+    parts = (text, stderr) if result.code == KILLED else (stderr, text)
     return JAVA_NOISE.sub("", "\n".join(parts)).strip("\n"), note
 
 

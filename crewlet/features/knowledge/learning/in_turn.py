@@ -77,21 +77,25 @@ OWN_HEADING: Final = (
     "Your lessons that no person has reviewed, oldest first, each with its key for `forget`. "
     "If two disagree, the later one wins, but never against a person's:"
 )
-NOT_KEPT: Final = (
+NOT_KEPT_FOR_MODEL: Final = (
     f"A line `remember:` of {{by}} is not among them: it has over {MAX_TEXT} characters, it "
     "leads into a code block or a quotation, its comment is very long, it was "
     "undone, or you have too many lessons. Tell them so; `crewlet lesson add` gives the reason."
 )
-LOST: Final = "@{by} your line `remember:` was not kept. Add it with `crewlet lesson add`."
-IN_PART: Final = f"The new lesson of {{by}} {WITHOUT_BLOCK}. Tell them so."
-LOST_IN_PART: Final = f"@{{by}} your lesson {WITHOUT_BLOCK}. Add that with `crewlet lesson add`."
-IN_VERDICT: Final = (
+NOT_KEPT_FOR_AUTHOR: Final = (
+    "@{by} your line `remember:` was not kept. Add it with `crewlet lesson add`."
+)
+PARTLY_KEPT_FOR_MODEL: Final = f"The new lesson of {{by}} {WITHOUT_BLOCK}. Tell them so."
+PARTLY_KEPT_FOR_AUTHOR: Final = (
+    f"@{{by}} your lesson {WITHOUT_BLOCK}. Add that with `crewlet lesson add`."
+)
+IN_VERDICT_FOR_MODEL: Final = (
     "The line `remember:` in the answer of {by} counts only for this work. "
     "Tell them so; `crewlet lesson add` makes it a lesson."
 )
 PROPOSED: Final = "Proposed. It takes effect only if a person accepts it."
 
-_TAKEN_BACK: Final = "lessons_taken_back"
+_LAST_REMOVAL_NOTE: Final = "lessons_taken_back"
 """Names a note in the conversation log.
 
 It has the time of the last removal of a lesson for which an agent program's session was dropped.
@@ -112,7 +116,7 @@ class TurnLessons:
         for one in teachings(turn, company) if handle in company.remembering else ():
             if not one.is_whole:
                 continue
-            new = self._version(turn, one.text)
+            new = self._new_version(turn, one.text)
             new = replace(new, source="person", by=one.by, event=one.event, quote="")
             # If the lesson is refused, `part` asks the model to tell its author.
             with suppress(Refused):
@@ -125,7 +129,9 @@ class TurnLessons:
         await self.learn_from_people(turn)
         if turn.seat.handle not in self._host.company().remembering:
             return []
-        return self._notices(turn, await self._lessons.of_turn(turn), LOST, LOST_IN_PART)
+        return self._notices(
+            turn, await self._lessons.of_turn(turn), NOT_KEPT_FOR_AUTHOR, PARTLY_KEPT_FOR_AUTHOR
+        )
 
     def _notices(self, turn: Turn, rows: Sequence[Lesson], lost: str, in_part: str) -> list[str]:
         """Return a notice for each author whose `remember:` line was not kept whole.
@@ -160,14 +166,14 @@ class TurnLessons:
             if not one.about or one.about.casefold() in senders
         ]
         lines = [
-            *lines_of([row for row in shown if _is_a_persons(row)]),
-            *self._notices(turn, rows, NOT_KEPT, IN_PART),
+            *lines_of([row for row in shown if _is_from_person(row)]),
+            *self._notices(turn, rows, NOT_KEPT_FOR_MODEL, PARTLY_KEPT_FOR_MODEL),
             *_verdict_notices(turn, rows),
         ]
-        own = list(lines_of([row for row in shown if not _is_a_persons(row)]))
+        unreviewed = list(lines_of([row for row in shown if not _is_from_person(row)]))
         return Part(
             instructions="\n".join([HEADING, *lines]) if lines else "",
-            text="\n".join([OWN_HEADING, *own]) if own else "",
+            text="\n".join([OWN_HEADING, *unreviewed]) if unreviewed else "",
             lessons=tuple(row.id for row in shown),
         )
 
@@ -194,9 +200,9 @@ class TurnLessons:
         # Only a removal between the last turn and this one counts, and only once. A rerun of this
         # turn must go on with the session of its first attempt.
         latest = max((at for at in times if earlier[-1].at <= at <= start.at), default=None)
-        if latest is not None and log.note(_TAKEN_BACK) != latest.isoformat():
+        if latest is not None and log.note(_LAST_REMOVAL_NOTE) != latest.isoformat():
             await log.set_note(PROGRAM_SESSION, "")
-            await log.set_note(_TAKEN_BACK, latest.isoformat())
+            await log.set_note(_LAST_REMOVAL_NOTE, latest.isoformat())
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
         """Return `forget` and `remember`, if the seat has a memory.
@@ -220,7 +226,7 @@ class TurnLessons:
             return ToolResult(f"Not kept: {error}.", failed=True)
 
     async def _remember(self, turn: Turn, key: str, arguments: Mapping[str, Any]) -> ToolResult:
-        new = self._version(turn, checked("text", arguments.get("text"), MAX_TEXT))
+        new = self._new_version(turn, checked("text", arguments.get("text"), MAX_TEXT))
         new = scoped(new, *map(arguments.get, ("tool", "skill", "about")))
         row, _ = await self._change(turn, key, new)
         return ToolResult("Remembered." if new.says_the_same(row.active) else PROPOSED)
@@ -228,9 +234,11 @@ class TurnLessons:
     async def _forget(self, turn: Turn, key: str) -> ToolResult:
         rows = await self._lessons.for_model(turn.seat.handle)
         if (old := next((row.active for row in rows if row.key == key), None)) is None:
-            known = ", ".join(_as_copy(row, row.key) for row in rows if row.active) or "none"
+            known = (
+                ", ".join(_tagged_for_erasure(row, row.key) for row in rows if row.active) or "none"
+            )
             return ToolResult(f"There is no lesson {key!r}. Your lessons: {known}.")
-        new = replace(self._version(turn, old.text), state="removed", removes=True)
+        new = replace(self._new_version(turn, old.text), state="removed", removes=True)
         row, _ = await self._change(turn, key, new)
         return ToolResult("Forgotten." if row.active is None else PROPOSED)
 
@@ -245,14 +253,14 @@ class TurnLessons:
         company = self._host.company()
         handle = turn.seat.handle
         session = await agent_session(turn)
-        is_exposed = session.exposed or _reads_unseen(company, handle)
+        is_exposed = session.exposed or _can_read_unseen_text(company, handle)
         # The turn also reads the conversation's earlier messages, which may be an outsider's.
-        is_inside = session.insiders and not session.log.note(OUTSIDER)
-        needs_person = is_exposed and (company.reviews_lessons(handle) or not is_inside)
+        has_only_insiders = session.insiders and not session.log.note(OUTSIDER)
+        needs_person = is_exposed and (company.reviews_lessons(handle) or not has_only_insiders)
         change = new.proposed_to if needs_person else new.written_to
         return await self._lessons.change(handle, key, change, handle, turn)
 
-    def _version(self, turn: Turn, text: str) -> Version:
+    def _new_version(self, turn: Turn, text: str) -> Version:
         """Return a new active version with this text, as written by the turn's agent."""
         return Version(
             state="active",
@@ -267,7 +275,7 @@ class TurnLessons:
         )
 
 
-def _reads_unseen(company: Company, handle: str) -> bool:
+def _can_read_unseen_text(company: Company, handle: str) -> bool:
     """Whether the seat can read text that the node never sees.
 
     That is so if it has a checkout, or is an agent program with tools of its own.
@@ -301,10 +309,10 @@ def _verdict_notices(turn: Turn, rows: Sequence[Lesson]) -> Iterator[str]:
     kept = {row.active.text for row in rows if row.active}
     for words in filter(None, map(words_of_verdict, turn.events)):
         if any(one.text not in kept for one in paragraphs_in(words.text)):
-            yield IN_VERDICT.format(by=words.by)
+            yield IN_VERDICT_FOR_MODEL.format(by=words.by)
 
 
-def _is_a_persons(row: Lesson) -> bool:
+def _is_from_person(row: Lesson) -> bool:
     """Whether a person wrote or accepted the lesson.
 
     Any other lesson may repeat what a stranger wrote, so the model gets it as data, not as an
@@ -326,10 +334,10 @@ def lines_of(rows: Sequence[Lesson]) -> Iterator[str]:
                 one.about and f"about {one.about}",
             ]
             line = f"{row.key}: {one.text} ({', '.join(filter(None, remarks))})"
-            yield f"- {_as_copy(row, line)}"
+            yield f"- {_tagged_for_erasure(row, line)}"
 
 
-def _as_copy(row: Lesson, text: str) -> str:
+def _tagged_for_erasure(row: Lesson, text: str) -> str:
     """Tag a text that shows the active version, so that an erasure finds it in a log."""
     assert row.active is not None
     return tagged("lesson", row.active.root_at(row.handle) or row.active.turn_id, text)

@@ -55,7 +55,7 @@ _HEADINGS: Final = {
 }
 
 
-class Found(Struct, frozen=True):
+class ExtractedLesson(Struct, frozen=True):
     key: str
     text: str
     quote: str
@@ -63,7 +63,7 @@ class Found(Struct, frozen=True):
 
 
 class _Answer(Struct, frozen=True):
-    lesson: Found | None
+    lesson: ExtractedLesson | None
 
 
 def request_for(evidence: Evidence, tools: Sequence[str], lessons: Sequence[Lesson]) -> str:
@@ -75,35 +75,35 @@ def request_for(evidence: Evidence, tools: Sequence[str], lessons: Sequence[Less
     known = [f"- {row.key}: {row.active.text}" for row in lessons if row.active]
     parts = [
         _HEADINGS[evidence.signal],
-        _within(evidence.text, 3 * MAX_BYTES // 4),
-        _within(f"Tools: {', '.join(tools)}", MAX_BYTES // 8),
+        _cut_to_bytes(evidence.text, 3 * MAX_BYTES // 4),
+        _cut_to_bytes(f"Tools: {', '.join(tools)}", MAX_BYTES // 8),
         "\n".join(["Lessons:", *(known or ["none"])]),
     ]
-    return _within("\n\n".join(parts), MAX_BYTES)
+    return _cut_to_bytes("\n\n".join(parts), MAX_BYTES)
 
 
-def _within(text: str, max_bytes: int) -> str:
+def _cut_to_bytes(text: str, max_bytes: int) -> str:
     return text.encode(errors="replace")[:max_bytes].decode(errors="ignore")
 
 
 def lesson_in(
     answer: str, evidence: Evidence, tools: Sequence[str], lessons: Sequence[Lesson]
-) -> Found | None:
+) -> ExtractedLesson | None:
     """Return the lesson in the model's answer, or None if it has found none.
 
     Raises Refused if the answer is malformed, its quote is not in the evidence, or the lesson is
     known.
     """
     try:  # models put JSON into a code block, or explain it
-        found = msgspec.json.decode(answer[answer.find("{") : answer.rfind("}") + 1], type=_Answer)
+        parsed = msgspec.json.decode(answer[answer.find("{") : answer.rfind("}") + 1], type=_Answer)
     except msgspec.MsgspecError, UnicodeError, RecursionError:
         raise Refused("invalid", "the answer is not the JSON that was asked for") from None
-    if found.lesson is None:
+    if parsed.lesson is None:
         return None
-    key = checked_key(found.lesson.key)
-    text = checked("text", found.lesson.text, MAX_TEXT)
-    quote = one_line(found.lesson.quote)
-    tool = checked("tool", found.lesson.tool, MAX_SCOPE, required=False)
+    key = checked_key(parsed.lesson.key)
+    text = checked("text", parsed.lesson.text, MAX_TEXT)
+    quote = one_line(parsed.lesson.quote)
+    tool = checked("tool", parsed.lesson.tool, MAX_SCOPE, required=False)
     if len(quote) < MIN_QUOTE or quote.casefold() not in one_line(evidence.text).casefold():
         raise Refused("invented", "the quote is not in the evidence")
     if tool and not any(fnmatchcase(name, tool) for name in tools):
@@ -111,4 +111,4 @@ def lesson_in(
     known = (one for row in lessons for one in (row.active, *row.versions[-1:]) if one)
     if any(one.text.casefold() == text.casefold() for one in known):
         raise Refused("known", "a lesson has this text, or had it")
-    return Found(key, text, quote[:MAX_QUOTE], tool)
+    return ExtractedLesson(key, text, quote[:MAX_QUOTE], tool)

@@ -38,7 +38,7 @@ LIMITS: Final = {
     "open proposals": MAX_PROPOSALS,
 }
 
-PROPOSED_FOR: Final = timedelta(days=30)
+PROPOSAL_LIFETIME: Final = timedelta(days=30)
 """How long a proposal waits for a person before it expires."""
 
 BARRED_FOR: Final = timedelta(days=90)
@@ -141,8 +141,8 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
         None if there is none, or if that version removed the lesson.
         """
-        standing = (v for v in reversed(self.versions) if v.state != "rejected" and not v.undone_by)
-        latest = next(standing, None)
+        in_force = (v for v in reversed(self.versions) if v.state != "rejected" and not v.undone_by)
+        latest = next(in_force, None)
         return latest if latest is not None and latest.state == "active" else None
 
     @property
@@ -165,7 +165,7 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def as_of(self, now: datetime) -> Lesson:
         """Return the row without what has expired."""
         row = self
-        if row.proposal is not None and now - row.proposal.at >= PROPOSED_FOR:
+        if row.proposal is not None and now - row.proposal.at >= PROPOSAL_LIFETIME:
             row = replace(row, proposal=None, seen=())
         if row.is_closed and now - (row.decided_at or now) >= BARRED_FOR:
             row = replace(row, versions=())
@@ -186,7 +186,7 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
         if changes_nothing:
             return self
         settled = replace(self, proposal=None) if new.says_the_same(self.proposal) else self
-        return settled._with(replace(new, version=self.count + 1))
+        return settled._with_version(replace(new, version=self.count + 1))
 
     def proposed(self, new: Version) -> Lesson:
         """Make `new` the open proposal.
@@ -234,11 +234,11 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
         old = self.open_proposal(version)
         state: State = "removed" if old.removes or old.draft else "active"
         new = replace(old, state=state, text=text or old.text, accepted_by=by, decided_at=at)
-        return replace(self, proposal=None)._with(new)
+        return replace(self, proposal=None)._with_version(new)
 
     def rejected(self, by: str, at: datetime, version: int = 0) -> Lesson:
         new = replace(self.open_proposal(version), state="rejected", rejected_by=by, decided_at=at)
-        return replace(self, proposal=None)._with(new)
+        return replace(self, proposal=None)._with_version(new)
 
     def undone(self, by: str, at: datetime, chosen: Callable[[Version], bool]) -> Lesson:
         """Take back the chosen versions, so that the latest other one holds again."""
@@ -251,12 +251,12 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def latest_undone(self, by: str, at: datetime) -> Lesson:
         """Take back the last change. Equal versions in a row count as one change."""
-        standing = filter(_can_undo, reversed(self.versions))
-        changes = groupby(standing, lambda one: (one.state, one.text, one.scope))
+        in_force = filter(_can_undo, reversed(self.versions))
+        changes = groupby(in_force, lambda one: (one.state, one.text, one.scope))
         latest = next((list(versions) for _, versions in changes), [])
         return self.undone(by, at, lambda one: one in latest)
 
-    def _with(self, new: Version) -> Lesson:
+    def _with_version(self, new: Version) -> Lesson:
         """Append a version. Beyond MAX_VERSIONS, the oldest one that is not active is dropped."""
         row = replace(self, versions=(*self.versions, new), count=max(self.count, new.version))
         if len(row.versions) <= MAX_VERSIONS:

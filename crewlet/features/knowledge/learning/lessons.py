@@ -1,4 +1,8 @@
-"""Stores the lessons of all seats in the broker, and publishes each change."""
+"""Stores the lessons of all seats in the broker, and publishes each change.
+
+A lesson is a short rule that a seat is shown in all its conversations. A person teaches it, or the
+seat's model writes or proposes it.
+"""
 
 import asyncio
 from collections import defaultdict
@@ -25,7 +29,7 @@ MAX_CLOSED: Final = 100
 Every turn reads all rows of its seat, so older ones are deleted.
 """
 
-TRIES: Final = 8
+MAX_WRITE_TRIES: Final = 8
 """How often a change is tried if another node writes the same lesson meanwhile."""
 
 LESSONS: Final = StoreTable(
@@ -36,13 +40,13 @@ LESSONS: Final = StoreTable(
     erasure="delete",
 )
 
-OPEN: Final = StoreTable(
+OPEN_PROPOSALS: Final = StoreTable(
     MEMORY, "_open.{handle}.{digest}", datetime, until="the decision", erasure="no_text"
 )
 """An index of the open proposals, with their times, so the inbox need not read all lessons."""
 
-IN_FLIGHT: Final = timedelta(minutes=5)
-"""The age from which an entry in OPEN without a proposal is deleted.
+ORPHAN_INDEX_AGE: Final = timedelta(minutes=5)
+"""The age from which an entry in OPEN_PROPOSALS without a proposal is deleted.
 
 The entry is written first, so the proposal of a younger one may still be on its way.
 """
@@ -69,8 +73,8 @@ class Lessons:
         self._host = host
         self._store = host.store
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._of_attempt: WeakKeyDictionary[object, list[Lesson]] = WeakKeyDictionary()
-        self._withheld: dict[tuple[str, str], Change] = {}
+        self._cache_by_attempt: WeakKeyDictionary[object, list[Lesson]] = WeakKeyDictionary()
+        self._erasure_filters: dict[tuple[str, str], Change] = {}
         self.activated: list[Callable[[Lesson], None]] = []
 
     @property
@@ -90,41 +94,42 @@ class Lessons:
             return []
         if turn.desk is None:  # `desk` is the node's context, a new object for each attempt
             return await self.for_model(turn.seat.handle)
-        if turn.desk not in self._of_attempt:
-            self._of_attempt[turn.desk] = await self.for_model(turn.seat.handle)
-        return self._of_attempt[turn.desk]
+        if turn.desk not in self._cache_by_attempt:
+            self._cache_by_attempt[turn.desk] = await self.for_model(turn.seat.handle)
+        return self._cache_by_attempt[turn.desk]
 
     async def for_model(self, handle: str) -> list[Lesson]:
         """Like `of_seat`, without what is being erased."""
         rows = await self.of_seat(handle)
-        for without in self._withheld.values():
-            rows = [one for one in map(without, rows) if one.versions or one.proposal]
+        for erase in self._erasure_filters.values():
+            rows = [one for one in map(erase, rows) if one.versions or one.proposal]
         return rows
 
-    def withhold(self, name: tuple[str, str], without: Change) -> bool:
-        """Give turns the lessons as `without` leaves them, until `release`.
+    def withhold(self, name: tuple[str, str], erase: Change) -> bool:
+        """Hide lessons that are being erased from new turns, until `release` is called.
 
-        Return whether no running turn has got more than that.
+        `erase` returns a lesson without its erased versions. Return True if no running turn has
+        already been given such a version.
         """
-        self._withheld[name] = without
-        attempts = self._of_attempt.items()
+        self._erasure_filters[name] = erase
+        attempts = self._cache_by_attempt.items()
         running = (rows for desk, rows in attempts if not getattr(desk, "over", True))
-        return all(without(row) == row for rows in running for row in rows)
+        return all(erase(row) == row for rows in running for row in rows)
 
     def release(self, name: tuple[str, str]) -> None:
-        self._withheld.pop(name, None)
+        self._erasure_filters.pop(name, None)
 
     async def proposals(self) -> list[Lesson]:
         """The rows of all seats that have an open proposal."""
         found = []
         now = self._host.clock.now()
-        for entry in await OPEN.readable(self._store):
+        for entry in await OPEN_PROPOSALS.readable(self._store):
             with suppress(UnreadableRow):
                 row = await LESSONS.get(self._store, entry.key)
                 if row is not None and (row := row.as_of(now)).proposal is not None:
                     found.append(row)
-                elif now - entry.value > IN_FLIGHT:
-                    await OPEN.discard(self._store, entry.key, entry.revision)
+                elif now - entry.value > ORPHAN_INDEX_AGE:
+                    await OPEN_PROPOSALS.discard(self._store, entry.key, entry.revision)
         return found
 
     async def change(
@@ -136,7 +141,7 @@ class Lessons:
         it is called again. Raises Refused at a limit of the seat, and whatever `change` raises.
         """
         async with self._locks[handle]:
-            for _ in range(TRIES):
+            for _ in range(MAX_WRITE_TRIES):
                 rows = {row.key: (row, revision) for row, revision in await self._read(handle)}
                 old, revision = rows.pop(key, (Lesson(handle=handle, key=key), 0))
                 if not revision:
@@ -164,7 +169,7 @@ class Lessons:
     async def _write(self, old: Lesson, new: Lesson, revision: int) -> int:
         """Store `new` unless its row has changed since `revision`. Return 0 if it has."""
         if new.proposal is not None and new.proposal != old.proposal:
-            await OPEN.put(self._store, key_of(new), self._host.clock.now())
+            await OPEN_PROPOSALS.put(self._store, key_of(new), self._host.clock.now())
         return await LESSONS.try_write(self._store, key_of(new), new, revision)
 
     async def _prune(self, rows: list[tuple[Lesson, int]]) -> None:

@@ -86,8 +86,8 @@ class Reflection:
             reached("memory_after_episode")
             body = EpisodeWritten(agent_role=handle, turn_id=turn.turn_id, signals=episode.signals)
             publish(host, body, turn)
-            if not (skipped := await self._count(handle, episode, record)):
-                skipped = await self._ask(turn, completed.tools, record, evidence[0])
+            if not (skipped := await self._count_turn(handle, episode, record)):
+                skipped = await self._extract_lesson(turn, completed.tools, record, evidence[0])
         if evidence:
             signal = evidence[0].signal
             what = f"skipped ({skipped})" if skipped else "completed"
@@ -100,7 +100,7 @@ class Reflection:
             )
             publish(host, done, turn)
 
-    async def _count(self, handle: str, episode: Episode, record: Record) -> Skipped:
+    async def _count_turn(self, handle: str, episode: Episode, record: Record) -> Skipped:
         """Add the turn to the seat's counts. Return why no model is asked about it, or ''."""
         settings = self._host.company().learning.get(handle)
         skipped: Skipped = ""
@@ -123,7 +123,7 @@ class Reflection:
             await self._episodes.prune(handle)
         return skipped or ("cap" if settings and tally.requests > settings.max_per_day else "")
 
-    async def _ask(
+    async def _extract_lesson(
         self, turn: Turn, tools: tuple[str, ...], record: Record, evidence: Evidence
     ) -> Skipped:
         """Ask the model for a lesson, and store it. Return why the request was not made, or ''."""
@@ -144,7 +144,7 @@ class Reflection:
             )
             try:
                 if found := judgement.lesson_in(answer.text, evidence, tools, lessons):
-                    state = await self._keep(turn, record, evidence, found)
+                    state = await self._store_lesson(turn, record, evidence, found)
                     body = structs.replace(body, decision=state, lesson=f"{handle}/{found.key}")
             except Refused as error:
                 body = structs.replace(body, decision="dropped", reason=str(error))
@@ -158,8 +158,8 @@ class Reflection:
         await count(self._host, handle, add)
         return answer.skipped
 
-    async def _keep(
-        self, turn: Turn, record: Record, evidence: Evidence, found: judgement.Found
+    async def _store_lesson(
+        self, turn: Turn, record: Record, evidence: Evidence, found: judgement.ExtractedLesson
     ) -> Literal["active", "proposed"]:
         """Store the lesson, and return whether it is active or only proposed.
 
@@ -181,12 +181,12 @@ class Reflection:
             tool=found.tool or "",
         )
 
-        def kept(row: Lesson) -> Lesson:
+        def apply_change(row: Lesson) -> Lesson:
             proposed = row.proposed(new)  # raises for a key that a person has refused
             at_once = row.active is None and (evidence.signal == "correction" or needs_no_review)
             return row.written(new) if at_once else proposed
 
-        row, _ = await self._lessons.change(handle, found.key, kept, handle, turn)
+        row, _ = await self._lessons.change(handle, found.key, apply_change, handle, turn)
         return "active" if new.says_the_same(row.active) else "proposed"
 
 

@@ -17,7 +17,7 @@ from crewlet.features.knowledge.learning.lessons import Lessons
 from crewlet.features.spending.budgets.windows import windows_at
 from crewlet.framework.feature import Host
 
-LOOK_S: Final = 900.0
+CHECK_EVERY_S: Final = 900.0
 
 REMINDED: Final = StoreTable(
     MEMORY, "{handle}.reminded", TEXT, until="the seat is retired", erasure="no_text"
@@ -32,7 +32,7 @@ def reminders(host: Host, lessons: Lessons, notifier: Notifier) -> Chore:
         if company.remembering and (company.approvals.notify or company.approvals.notify_url):
             await _remind(host, lessons, notifier)
 
-    return Chore("lesson-reminders", remind_if_wanted, LOOK_S, first_s=LOOK_S)
+    return Chore("lesson-reminders", remind_if_wanted, CHECK_EVERY_S, first_s=CHECK_EVERY_S)
 
 
 async def _remind(host: Host, lessons: Lessons, notifier: Notifier) -> None:

@@ -18,10 +18,10 @@ from crewlet.agents.conversation.memory.log_state import TRUSTED_TOOLS, shortene
 from crewlet.agents.conversation.turn_entries import Entry
 from crewlet.events.bodies import Signal
 
-MAX_WORDS: Final = 4000
+MAX_CORRECTION_CHARS: Final = 4000
 """The most characters of people's corrections in the evidence."""
 
-PART_CHARS: Final = 600
+MAX_PART_CHARS: Final = 600
 """The most characters of a call's arguments, and of its result."""
 
 LAST_CALLS: Final = 6
@@ -70,12 +70,12 @@ def calls_in(entries: Sequence[Entry], tools: Collection[str]) -> list[MadeCall]
 
 def evidence_in(record: Record) -> Iterator[Evidence]:
     """Yield the evidence for each signal of the turn, the most important first."""
-    if words := "\n\n".join(record.corrections).strip():
-        yield Evidence("correction", words[:MAX_WORDS])
+    if corrections := "\n\n".join(record.corrections).strip():
+        yield Evidence("correction", corrections[:MAX_CORRECTION_CHARS])
     if pair := _recovery(record.calls):
         yield Evidence("recovery", "\n\n".join(map(_described, pair)))
     if record.guard in ("stall", "max_iter"):
-        task = f"The task: {shortened(record.input, 2 * PART_CHARS)}"
+        task = f"The task: {shortened(record.input, 2 * MAX_PART_CHARS)}"
         yield Evidence("failure", "\n\n".join([task, *map(_described, record.calls[-LAST_CALLS:])]))
 
 
@@ -96,6 +96,6 @@ def _recovery(calls: Sequence[MadeCall]) -> tuple[MadeCall, ...]:
 
 def _described(call: MadeCall) -> str:
     outcome = "failed" if call.failed else "succeeded"
-    arguments = shortened(call.arguments, PART_CHARS)
-    result = shortened(call.result, PART_CHARS)
+    arguments = shortened(call.arguments, MAX_PART_CHARS)
+    result = shortened(call.result, MAX_PART_CHARS)
     return f"The call {call.tool} {arguments} {outcome}: {result}"

@@ -88,25 +88,25 @@ def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
         # `remember:` in the description of a new item is meant for that item alone.
         if not may_teach(event.body) or event.event_type in OPENINGS:
             continue
-        own = message_in(event, company)
-        if (message := own or _long_comment(event)) is None:
+        own_message = message_in(event, company)
+        if (message := own_message or _long_comment(event)) is None:
             continue
-        by, said = message
-        is_own = own is not None and not event.metadata.get(TEACHES_NOTHING)
-        for one in paragraphs_in(said):
+        by, message_text = message
+        is_own = own_message is not None and not event.metadata.get(TEACHES_NOTHING)
+        for one in paragraphs_in(message_text):
             if _is_for(turn.seat.handle, one.to, event, company):
                 is_whole = is_own and not one.fault
                 yield Teaching(one.text, by, event.id, is_whole, one.loses_block)
 
 
-def paragraphs_in(said: str) -> Iterator[Paragraph]:
+def paragraphs_in(message_text: str) -> Iterator[Paragraph]:
     """Yield the `remember:` paragraphs of a message.
 
     Those in code and in quotations are skipped, because someone else may have written them.
     """
-    for number, found in enumerate(islice(_LINE.finditer(own_words(said)), MAX_LINES + 1)):
-        text = one_line(found["text"])
-        end = _end_in(said, found[0])
+    for number, match in enumerate(islice(_LINE.finditer(own_words(message_text)), MAX_LINES + 1)):
+        text = one_line(match["text"])
+        end = _end_in(message_text, match[0])
         fault = ""
         if number == MAX_LINES:
             fault = f"a message teaches only its first {MAX_LINES}"
@@ -116,18 +116,20 @@ def paragraphs_in(said: str) -> Iterator[Paragraph]:
             fault = "no words of yours follow it in its paragraph"
         elif end < 0 or text[-1] in ":\uff1a":
             fault = "it is incomplete without a code block or quotation, and those do not count"
-        yield Paragraph(found["to"], text, fault, end >= 0 and bool(_BLOCK.match(said, end)))
+        yield Paragraph(
+            match["to"], text, fault, end >= 0 and bool(_BLOCK.match(message_text, end))
+        )
 
 
-def _end_in(said: str, paragraph: str) -> int:
-    """Return the index in the message `said` at which the paragraph ends.
+def _end_in(message_text: str, paragraph: str) -> int:
+    """Return the index in the message `message_text` at which the paragraph ends.
 
     Return -1 if one of its lines is not in the message, because code or a quotation was cut from
     it.
     """
     end = 0
     for line in map(str.strip, paragraph.split("\n")):
-        if (start := said.find(line, end)) < 0:
+        if (start := message_text.find(line, end)) < 0:
             return -1
         end = start + len(line)
     return end

@@ -20,7 +20,7 @@ from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.messages.outsiders import OUTSIDER
 
-SEARCHED: Final = 50
+MAX_SEARCHED_TURNS: Final = 50
 """How many later turns of the conversation are skipped at most, to find this one in the log."""
 
 
@@ -38,7 +38,7 @@ async def record_of(host: Host, turn: Turn, completed: TurnCompleted) -> Record:
     return Record(
         input="\n".join(inputs) or turn.text,
         calls=calls_in(entries, completed.tools),
-        corrections=[*_replies(host, turn, rows), *notes, *await _reasons(host, turn)],
+        corrections=[*_replies(host, turn, rows), *notes, *await _refusal_reasons(host, turn)],
         guard=completed.guard,
         insiders=bool(events) and all(row.insiders for row in events) and not after_outsider,
     )
@@ -54,7 +54,7 @@ async def _rows_of(host: Host, turn: Turn) -> Numbered:
             rows = span.decoded()
             if any(isinstance(row, Events) and row.turn_id == turn.turn_id for _, row in rows):
                 return rows
-            if (searched := searched + 1) > SEARCHED:
+            if (searched := searched + 1) > MAX_SEARCHED_TURNS:
                 break
     return []
 
@@ -67,7 +67,7 @@ def _replies(host: Host, turn: Turn, rows: Numbered) -> Iterator[str]:
                 yield without_teachings(words.text)
 
 
-async def _reasons(host: Host, turn: Turn) -> list[str]:
+async def _refusal_reasons(host: Host, turn: Turn) -> list[str]:
     """Return the reasons for which people refused this turn's tool calls.
 
     They are read from the runs and not from the log, where a tool's result could imitate a refusal.

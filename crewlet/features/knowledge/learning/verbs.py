@@ -133,19 +133,19 @@ class LessonDetail(LessonRow, frozen=True, kw_only=True):
 
 
 def row_of(lesson: Lesson, one: Version) -> LessonRow:
-    own = {k: v for k, v in structs.asdict(one).items() if k in LessonRow.__struct_fields__}
+    fields = {k: v for k, v in structs.asdict(one).items() if k in LessonRow.__struct_fields__}
     if one.undone_by:
-        own["state"] = "removed"
+        fields["state"] = "removed"
     replaces = lesson.active.text if one is lesson.proposal and lesson.active else ""
-    own |= {"id": lesson.id, "handle": lesson.handle, "key": lesson.key}
-    return LessonRow(**own, replaces=replaces, seen=lesson.seen)
+    fields |= {"id": lesson.id, "handle": lesson.handle, "key": lesson.key}
+    return LessonRow(**fields, replaces=replaces, seen=lesson.seen)
 
 
-def _all(lesson: Lesson) -> Iterator[Version]:
+def _all_versions(lesson: Lesson) -> Iterator[Version]:
     return filter(None, (lesson.proposal, *reversed(lesson.versions)))
 
 
-def _current(lesson: Lesson) -> Iterator[Version]:
+def _current_versions(lesson: Lesson) -> Iterator[Version]:
     """Yield the open proposal, the active version, and the last version if it ended the lesson."""
     yield from filter(None, (lesson.proposal, lesson.active))
     last = lesson.versions[-1] if lesson.versions else None
@@ -153,7 +153,7 @@ def _current(lesson: Lesson) -> Iterator[Version]:
         yield last
 
 
-async def _of_seats(subject: Subject, seat: str) -> list[Lesson]:
+async def _lessons_of(subject: Subject, seat: str) -> list[Lesson]:
     """Return the lessons of `seat`, or if it is '', those of all agents that have a memory."""
     company = subject.host.company()
     seats = [agent_of(company, seat)] if seat else company.agents()
@@ -165,8 +165,8 @@ async def _of_seats(subject: Subject, seat: str) -> list[Lesson]:
 async def ls(subject: Subject, args: ListLessons, caller: Caller) -> Rows:
     history = bool(args.turn or args.key)
     wanted = args.state or ("all" if history else "")
-    for lesson in await _of_seats(subject, args.seat):
-        for one in _all(lesson) if history else _current(lesson):
+    for lesson in await _lessons_of(subject, args.seat):
+        for one in _all_versions(lesson) if history else _current_versions(lesson):
             row = row_of(lesson, one)
             is_chosen = args.turn in ("", row.turn_id) and args.key in ("", row.key)
             is_open = row.state in ("active", "proposed")
@@ -184,8 +184,10 @@ async def ls(subject: Subject, args: ListLessons, caller: Caller) -> Rows:
 )
 async def show(subject: Subject, args: OneLesson, caller: Caller) -> Rows:
     lesson = await _find(subject, f"{args.handle}/{args.key}")
-    own = structs.asdict(row_of(lesson, next(_current(lesson))))
-    yield LessonDetail(**own, versions=tuple(row_of(lesson, one) for one in _all(lesson)))
+    fields = structs.asdict(row_of(lesson, next(_current_versions(lesson))))
+    yield LessonDetail(
+        **fields, versions=tuple(row_of(lesson, one) for one in _all_versions(lesson))
+    )
 
 
 async def _find(subject: Subject, id: str) -> Lesson:
@@ -212,7 +214,7 @@ def teacher(host: Host, handle: str, caller: Caller) -> str:
     return caller.person or caller.user
 
 
-async def _changed(subject: Subject, handle: str, key: str, change: Change, by: str) -> Done:
+async def _apply_change(subject: Subject, handle: str, key: str, change: Change, by: str) -> Done:
     """Apply `change` to a lesson. Return a result that quotes the version which holds now."""
     row, changed = await subject.lessons.change(handle, key, change, by)
     note = f"active: {row.active.text}" if row.active else "not active"
@@ -223,7 +225,7 @@ async def _changed(subject: Subject, handle: str, key: str, change: Change, by: 
     )
 
 
-def _its_seat(args: Reject | Undo) -> str:
+def _seat_in_id(args: Reject | Undo) -> str:
     return args.id.partition("/")[0]
 
 
@@ -256,13 +258,13 @@ async def add(subject: Subject, args: AddLesson, caller: Caller) -> Rows:
             raise Refused("conflict", f"the lesson {row.id} has changed; read it again")
         return row.written(new, again=again)
 
-    yield await _changed(subject, handle, key, written, by)
+    yield await _apply_change(subject, handle, key, written, by)
 
 
 @VERBS.add(
     "lesson.accept",
     Accept,
-    target=_its_seat,
+    target=_seat_in_id,
     about="Accept a proposed lesson",
     counts_as="harmless",
     **_ACT,
@@ -283,7 +285,7 @@ async def accept(subject: Subject, args: Accept, caller: Caller) -> Rows:
     def accepted(row: Lesson) -> Lesson:
         return row.accepted(by, host.clock.now(), proposal.version, text)
 
-    done = await _changed(subject, row.handle, row.key, accepted, by)
+    done = await _apply_change(subject, row.handle, row.key, accepted, by)
     for key in proposal.supersedes:
         await _remove(subject, row.handle, key, by)
     yield structs.replace(done, note="the skill is written") if proposal.draft else done
@@ -292,7 +294,7 @@ async def accept(subject: Subject, args: Accept, caller: Caller) -> Rows:
 @VERBS.add(
     "lesson.reject",
     Reject,
-    target=_its_seat,
+    target=_seat_in_id,
     about="Reject a proposed lesson",
     counts_as="harmless",
     **_ACT,
@@ -301,13 +303,13 @@ async def reject(subject: Subject, args: Reject, caller: Caller) -> Rows:
     row = await _find(subject, args.id)
     now = subject.host.clock.now()
     by = teacher(subject.host, row.handle, caller)
-    yield await _changed(
+    yield await _apply_change(
         subject, row.handle, row.key, lambda row: row.rejected(by, now, args.version), by
     )
 
 
 @VERBS.add(
-    "lesson.rm", Reject, target=_its_seat, about="Remove a lesson", counts_as="harmless", **_ACT
+    "lesson.rm", Reject, target=_seat_in_id, about="Remove a lesson", counts_as="harmless", **_ACT
 )
 async def remove(subject: Subject, args: Reject, caller: Caller) -> Rows:
     row = await _find(subject, args.id)
@@ -320,13 +322,13 @@ async def _remove(subject: Subject, handle: str, key: str, by: str) -> Done:
         now = subject.host.clock.now()
         return row.written(Version(state="removed", text=text, source="person", at=now, by=by))
 
-    return await _changed(subject, handle, key, removed, by)
+    return await _apply_change(subject, handle, key, removed, by)
 
 
 @VERBS.add(
     "lesson.undo",
     Undo,
-    target=_its_seat,
+    target=_seat_in_id,
     about="Take back the last change of a lesson, or all that a turn or a conversation taught",
     counts_as="harmless",
     **_ACT,
@@ -344,17 +346,17 @@ async def undo(subject: Subject, args: Undo, caller: Caller) -> Rows:
     def undone(row: Lesson) -> Lesson:
         return row.latest_undone(by, now) if args.id else row.undone(by, now, is_chosen)
 
-    rows = [await _find(subject, args.id)] if args.id else await _of_seats(subject, "")
+    rows = [await _find(subject, args.id)] if args.id else await _lessons_of(subject, "")
     if not (rows := [row for row in rows if undone(row) != row]):
         remedy = "see `crewlet lesson ls --state all`; `lesson reject` ends a proposal"
         raise Refused("not_so", f"there is nothing to undo; {remedy}")
     for row in rows:  # check the right for each seat before anything is changed
         teacher(host, row.handle, caller)
     for row in rows:
-        yield await _changed(subject, row.handle, row.key, undone, by)
+        yield await _apply_change(subject, row.handle, row.key, undone, by)
 
 
-def _question(row: Lesson, one: Version) -> str:
+def _proposal_text(row: Lesson, one: Version) -> str:
     """Return the inbox's text for a proposal: all that a person must know to accept it.
 
     The text of a skill's draft is left out.
@@ -378,7 +380,7 @@ async def waiting(subject: Subject) -> list[Todo]:
             handle=row.handle,
             conversation=one.conversation,
             since=one.at,
-            text=_question(row, one),
+            text=_proposal_text(row, one),
             turn_id=one.turn_id,
             people=company.approvers_of(row.handle),
             version=one.version,

@@ -60,8 +60,8 @@ def _page(tables: Tables, record: PageRecord, stored: StoredRecord) -> Applied:
     )
     if changes == [rows.REVIEWED]:
         return Applied(receipt(new))
-    to = wakes.recipients(record, rows.followers(tables, new.id), by.seat)
-    wake = wakes.changed(old, new, changes[0], record.note, passage, to)
+    recipients = wakes.recipients(record, rows.followers(tables, new.id), by.seat)
+    wake = wakes.changed(old, new, changes[0], record.note, passage, recipients)
     return Applied(receipt(new), (wake,))
 
 

@@ -42,7 +42,7 @@ def _space_scope(tables: Tables, args: SetSpace) -> tuple[str, ...]:
     return (args.key, f"{names.ALL_SPACES}/{args.key}")
 
 
-def _set_space(tables: Tables, args: SetSpace, deciding: WriteContext) -> Draft | Unchanged:
+def _set_space(tables: Tables, args: SetSpace, context: WriteContext) -> Draft | Unchanged:
     known = tables.one("SELECT unit, lead FROM space WHERE key = ?", (args.key,))
     if known == (args.unit, args.lead):
         return Unchanged({"space": args.key})
@@ -56,10 +56,10 @@ def _create_scope(tables: Tables, args: CreatePage) -> tuple[str, ...]:
     return (title, *_parent_scope(tables, space, args.parent))
 
 
-def _create(tables: Tables, args: CreatePage, deciding: WriteContext) -> Draft:
-    page = Page(names.page_id(deciding.op_id))
+def _create(tables: Tables, args: CreatePage, context: WriteContext) -> Draft:
+    page = Page(names.page_id(context.op_id))
     space = names.space_key(args.space)
-    text = _text(tables, "", args.body)
+    text = _text_edit(tables, "", args.body)
     record = PageRecord(
         id=page.id,
         version=0,
@@ -67,7 +67,7 @@ def _create(tables: Tables, args: CreatePage, deciding: WriteContext) -> Draft:
         title=_title(args.title),
         parent=_parent(tables, space, args.parent).id if args.parent else None,
         text=replace(text, mentions=()) if args.quiet else text,
-        owner=deciding.by.seat or None if args.owner is None else args.owner,
+        owner=context.by.seat or None if args.owner is None else args.owner,
         review_by=None if args.review_by is None else args.review_by.isoformat(),
         note=args.note,
     )
@@ -82,7 +82,7 @@ def _change_scope(tables: Tables, args: ChangePage) -> tuple[str, ...]:
     return (*paths, *_parent_scope(tables, names.space_key(args.space or page.space), args.parent))
 
 
-def _change(tables: Tables, args: ChangePage, deciding: WriteContext) -> Draft | Unchanged:
+def _change(tables: Tables, args: ChangePage, context: WriteContext) -> Draft | Unchanged:
     """Return a record with only the fields that differ from the page. None means unchanged."""
     page = rows.require_current(tables, args.page)
     _check_version(page, args)
@@ -91,7 +91,7 @@ def _change(tables: Tables, args: ChangePage, deciding: WriteContext) -> Draft |
     owner = page.owner if args.owner is UNSET else args.owner or ""
     review_by = page.review_by if args.review_by is UNSET else str(args.review_by or "")
     if review_by and not owner and args.owner is UNSET:
-        owner = deciding.by.seat
+        owner = context.by.seat
     parent = _new_parent(tables, page, space, args)
     record = PageRecord(
         id=page.id,
@@ -142,7 +142,10 @@ def preview(tables: Tables, args: ChangePage) -> PagePreview:
     """Return the page as it would be after the change, without writing anything."""
     page = rows.require_current(tables, args.page)
     space = page.space if args.space is None else names.space_key(args.space)
-    _, after = _texts(tables, page, args) or ("", rows.body(tables, page.id, page.text_version))
+    _, after = _old_and_new_text(tables, page, args) or (
+        "",
+        rows.body(tables, page.id, page.text_version),
+    )
     return PagePreview(
         id=page.id,
         old_space=page.space,
@@ -156,11 +159,11 @@ def preview(tables: Tables, args: ChangePage) -> PagePreview:
 
 def _new_text(tables: Tables, page: Page, args: ChangePage) -> Text | None:
     """Return the record's edit of the text, or None if the text stays the same."""
-    before, after = _texts(tables, page, args) or ("", "")
-    return None if after == before else _text(tables, before, after)
+    before, after = _old_and_new_text(tables, page, args) or ("", "")
+    return None if after == before else _text_edit(tables, before, after)
 
 
-def _texts(tables: Tables, page: Page, args: ChangePage) -> tuple[str, str] | None:
+def _old_and_new_text(tables: Tables, page: Page, args: ChangePage) -> tuple[str, str] | None:
     """The text before and after the change; None if the change names no text."""
     # A change may give the text in one of three ways: whole, as an earlier version, or as edits.
     ways = [args.body is not UNSET, args.revert_to is not None, bool(args.edits or args.append)]
@@ -178,7 +181,7 @@ def _texts(tables: Tables, page: Page, args: ChangePage) -> tuple[str, str] | No
     return before, after
 
 
-def _text(tables: Tables, before: str, after: str) -> Text:
+def _text_edit(tables: Tables, before: str, after: str) -> Text:
     """Describe an edit: the range that is replaced, the page's links, and the new mentions."""
     start, end, new = edits.difference(before, names.checked_body(after))
     links = markup.links(after, rows.spaces(tables))
@@ -244,7 +247,7 @@ def _page_scope(tables: Tables, args: OfPage | MarkDue) -> tuple[str, ...]:
     return rows.scope_of(tables, args.page)
 
 
-def _mark_due(tables: Tables, args: MarkDue, deciding: WriteContext) -> Draft | Unchanged:
+def _mark_due(tables: Tables, args: MarkDue, context: WriteContext) -> Draft | Unchanged:
     """Mark a page's review as due, unless it is marked, trashed or has another date by now."""
     page = rows.require(tables, args.page)
     if page.trashed or page.review_sent or page.review_by != args.review_by.isoformat():
@@ -252,7 +255,7 @@ def _mark_due(tables: Tables, args: MarkDue, deciding: WriteContext) -> Draft | 
     return _draft(tables, page, PageRecord(id=page.id, version=page.version, review_due=True))
 
 
-def _purge(tables: Tables, args: OfPage, deciding: WriteContext) -> Draft:
+def _purge(tables: Tables, args: OfPage, context: WriteContext) -> Draft:
     page = rows.require_current(tables, args.page)
     if not page.trashed:
         raise Rejected("not_trashed", f"{page.address} is not in the trash; trash it first")

@@ -24,7 +24,7 @@ from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Rejected, Tables
 
 MAX_NEIGHBOURS: Final = 50
-BEGINS_CHARS: Final = 60
+PARAGRAPH_PREVIEW_CHARS: Final = 60
 
 
 def detail(tables: Tables, args: GetPage) -> PageDetail:
@@ -43,7 +43,7 @@ def detail(tables: Tables, args: GetPage) -> PageDetail:
         **summary_fields(replace(page, chars=len(body))),
         latest_version=latest.version,
         followers=rows.followers(tables, page.id),
-        above=_above(tables, latest),
+        above=_ancestors(tables, latest),
         children=children[:MAX_NEIGHBOURS],
         links=links[:MAX_NEIGHBOURS],
         backlinks=linking[:MAX_NEIGHBOURS],
@@ -80,7 +80,7 @@ def _end_of_piece(body: str, start: int, max_bytes: int) -> int:
     return end if end == len(body) else body.rfind("\n", (start + end) // 2, end) + 1 or end
 
 
-def _above(tables: Tables, page: Page) -> list[PageName]:
+def _ancestors(tables: Tables, page: Page) -> list[PageName]:
     """Return the page's ancestors, from the top down. A trashed page has none."""
     found: list[PageName] = []
     while not page.trashed and (parent := rows.by_id(tables, page.parent)) is not None:
@@ -103,8 +103,10 @@ def _links(tables: Tables, page: Page) -> list[PageLink]:
     query = "SELECT text, space, canonical, since FROM link WHERE page = ? ORDER BY no LIMIT ?"
     found = []
     for text, *written in tables.all(query, (page.id, MAX_NEIGHBOURS + 1)):
-        to = rows.holder(tables, *written)
-        found.append(PageLink(text, to.id, to.address) if to else PageLink(text, None, None))
+        target = rows.holder(tables, *written)
+        found.append(
+            PageLink(text, target.id, target.address) if target else PageLink(text, None, None)
+        )
     return found
 
 
@@ -149,7 +151,7 @@ def _authors(tables: Tables, page: Page, body: str, start: int, end: int) -> lis
             Paragraph(
                 offset=offset,
                 line=line,
-                begins=" ".join(text[:BEGINS_CHARS].split()),
+                begins=" ".join(text[:PARAGRAPH_PREVIEW_CHARS].split()),
                 version=version,
                 by=by,
                 turn=turn or None,

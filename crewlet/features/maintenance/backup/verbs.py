@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 SCRATCH: Final = "backup.partial"
 """The folder beside the copies in which `crewlet backup` collects its files."""
-ANSWER_S: Final = 20.0
+MAX_ANSWER_WAIT_S: Final = 20.0
 """How long the verb `backup` waits before it answers that the copying goes on."""
 
 log = structlog.get_logger(__name__)
@@ -76,10 +76,10 @@ class Backups:
         self._host = host
         self._retention = retention
         self._busy = False
-        self._storing: asyncio.Task[dict[str, str]] | None = None
+        self._backup_task: asyncio.Task[dict[str, str]] | None = None
 
     async def stop(self) -> None:
-        await cancel_and_wait(self._storing)
+        await cancel_and_wait(self._backup_task)
 
     @VERBS.add("backup.collect", Collect, target=this_node, people_only=True, counts_as="harmless")
     async def collect(self, args: Wanted, caller: Caller) -> Rows:
@@ -89,10 +89,12 @@ class Backups:
         """
         if (state := self._host.state_logs.folder) is None:
             raise Refused("no_folder", "this node has no data folder, so it stores nothing")
-        with self._alone():
+        with self._exclusive():
             scratch = state.with_name(SCRATCH)
             await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
-            async with contextlib.aclosing(self._make(scratch / secrets.token_hex(4), args)) as run:
+            async with contextlib.aclosing(
+                self._make_backup(scratch / secrets.token_hex(4), args)
+            ) as run:
                 async for step in run:
                     yield step
 
@@ -111,24 +113,24 @@ class Backups:
         if not (parent := self._host.settings.retention.backup_dir):
             raise Refused("no_folder", "set `retention.backup_dir` in this node's file")
         folder = Path.cwd() / parent / f"{self._host.clock.now():%Y%m%dT%H%M%S.%fZ}"
-        task = asyncio.create_task(self._store(folder, args), name="backup")
+        task = asyncio.create_task(self._make_and_record(folder, args), name="backup")
         task.add_done_callback(_log_failure)
         # While an earlier backup runs, the new task fails as `busy`. `stop` needs the earlier one.
-        if self._storing is None or self._storing.done():
-            self._storing = task
-        await asyncio.wait({task}, timeout=ANSWER_S)
+        if self._backup_task is None or self._backup_task.done():
+            self._backup_task = task
+        await asyncio.wait({task}, timeout=MAX_ANSWER_WAIT_S)
         missing = task.result() if task.done() else {}
         yield Begun(dir=str(folder), node=self._host.node_id, finished=task.done(), missing=missing)
 
-    async def _store(self, folder: Path, args: Wanted) -> dict[str, str]:
+    async def _make_and_record(self, folder: Path, args: Wanted) -> dict[str, str]:
         """Make a backup in `folder`, and note for each log how far it reaches.
 
         Return why each damaged part was left out.
         """
         from crewlet.storage.statelog.retention import backup
 
-        with self._alone():
-            faults = {step.part: step.fault async for step in self._make(folder, args)}
+        with self._exclusive():
+            faults = {step.part: step.fault async for step in self._make_backup(folder, args)}
         now = now_us(self._host.clock)
         manifest = backup.read_manifest(folder)
         for one in manifest.logs:
@@ -141,7 +143,7 @@ class Backups:
         return manifest.missing
 
     @contextlib.contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _exclusive(self) -> Iterator[None]:
         if self._busy:
             raise Refused("busy", "this node is making a backup; wait until it has ended")
         self._busy = True
@@ -150,12 +152,12 @@ class Backups:
         finally:
             self._busy = False
 
-    def _record(self, body: BackupRequested) -> None:
+    def _record_event(self, body: BackupRequested) -> None:
         now = self._host.clock.now()
         event = Event.new(body.TYPE, at=now, trace=Trace.root(), source="operator", body=body)
         self._host.queue.record_soon(event)
 
-    async def _make(self, folder: Path, args: Wanted) -> AsyncGenerator[Step]:
+    async def _make_backup(self, folder: Path, args: Wanted) -> AsyncGenerator[Step]:
         """Copy each database before its log, so that the restored log has all later records."""
         from crewlet.storage.statelog.retention import backup  # it imports SQLite's driver
         from crewlet.storage.statelog.schema import UnusableFile
@@ -222,7 +224,7 @@ class Backups:
                 streams=len(streams),
                 missing=tuple(missing),
             )
-            self._record(body)
+            self._record_event(body)
             if not finished:
                 await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
 

@@ -1,8 +1,11 @@
 """Starts the upkeep of a node's state logs: a keeper for each copy, and the trim.
 
-Each copy's `LogKeeper` checks it and reports how far it has come. One node of the fleet runs the
-singleton `worker:trim`. It deletes the old records that no copy needs any more, and stores the
-position below which records are gone.
+A state log is a stream of changes in the broker, such as the tracker's. Each data node applies it
+to a SQLite copy of its own.
+
+Each copy's `LogKeeper` checks it and reports how far it has come. One node of the fleet, which
+holds the lease `worker:trim`, trims the logs. It deletes the old records that no copy needs any
+more, and stores the position below which records are gone.
 """
 
 from functools import partial
@@ -39,7 +42,7 @@ class NodeRetention:
         self._broker = broker
         self._settings = settings
         self._keepers: dict[str, LogKeeper] = {}
-        service.add_companion(self._keep)
+        service.add_companion(self._create_keeper)
 
     @property
     def logs(self) -> StateLogs:
@@ -59,16 +62,19 @@ class NodeRetention:
         """
         if (keeper := self.keeper(domain)) is None:
             raise Refused("no_copy", f"this node runs no copy of {domain}; use a data node")
-        own = keeper.position()
+        progress = keeper.position()
         # A `finding` says that the copy does not fit the log. Its records are still worth a backup.
-        if keeper.replica.health().closed or (own.finding and not own.seq):
-            raise Refused("no_copy", f"this node has no copy of {domain} to back up: {own.error}")
+        if keeper.replica.health().closed or (progress.finding and not progress.seq):
+            raise Refused(
+                "no_copy", f"this node has no copy of {domain} to back up: {progress.error}"
+            )
         return keeper
 
     async def trim(self, lease: SeatLease) -> None:
         """Trim each log once. This is a round of the singleton.
 
-        It need not check its lease, because the floor is written conditionally and never falls.
+        It need not check its lease, because the position below which records are deleted is written
+        by compare-and-set, and never moves back.
         """
         trimmer = Trimmer(
             self.logs,
@@ -76,21 +82,21 @@ class NodeRetention:
             self.service.clock,
             min_age_days=self._settings.min_age_days,
             wait_for_backup=self._settings.wait_for_backup,
-            cursor=self._cursor,
-            ceiling=self._ceiling,
+            cursor=self._announced_position,
+            ceiling=self._usable_bytes,
         )
         domains = self.service.domains()
         await try_each(partial(trimmer.trim, one.name, one.stream) for one in domains)
 
-    def _ceiling(self, domain: str, max_bytes: int) -> int:
+    def _usable_bytes(self, domain: str, max_bytes: int) -> int:
         sizes = {one.name: one.max_record_bytes for one in self.service.domains()}
         return ceiling(max_bytes, sizes.get(domain, 0))
 
-    async def _cursor(self, domain: str) -> Offset | None:
+    async def _announced_position(self, domain: str) -> Offset | None:
         """Return how far the log's changes were announced to seats, for the trim to respect."""
         return await read_cursor(self._broker.store, domain) if domain in native.NAMES else None
 
-    def _keep(self, replica: Replica) -> LogKeeper:
+    def _create_keeper(self, replica: Replica) -> LogKeeper:
         from crewlet.storage.statelog.retention.keeper import (
             LogKeeper,  # it imports SQLite's driver
         )

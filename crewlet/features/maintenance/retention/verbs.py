@@ -32,9 +32,9 @@ if TYPE_CHECKING:
     from crewlet.storage.statelog.retention.keeper import LogKeeper
 
 MIN_CAPACITY: Final = 16 * 2**20
-USAGE: Final = 2
+EXIT_USAGE: Final = 2
 """The exit code for wrong arguments."""
-PARTIAL: Final = 4
+EXIT_PARTIAL: Final = 4
 """The exit code for a command that may have been only partly carried out."""
 
 
@@ -92,7 +92,7 @@ def _the_log(args: Any) -> str:
     return str(args.log)
 
 
-_GATE: Final = {"target": the_node, "people_only": True, "route": ACT, "row": GateRow}
+_EVICTION_OPTIONS: Final = {"target": the_node, "people_only": True, "route": ACT, "row": GateRow}
 """The options that `retention.evict` and `retention.readmit` share."""
 
 VERBS: Final = Verbs["RetentionVerbs"]()
@@ -159,7 +159,7 @@ class RetentionVerbs:
         )
         logs = self._retention.logs
         if args.size < MIN_CAPACITY:
-            raise Refused("too_small", f"a log needs at least {MIN_CAPACITY >> 20} MiB", USAGE)
+            raise Refused("too_small", f"a log needs at least {MIN_CAPACITY >> 20} MiB", EXIT_USAGE)
         state = await logs.state(domain.stream)
         room = writes.ceiling(args.size, domain.max_record_bytes) - state.bytes
         # JetStream drops the oldest records of a stream that is made smaller than its content.
@@ -181,19 +181,19 @@ class RetentionVerbs:
         OfNode,
         about="Stop waiting for a node that will not come back",
         counts_as="harmless",
-        **_GATE,
+        **_EVICTION_OPTIONS,
     )
     async def evict(self, args: OfNode, caller: Caller) -> Rows:
         if args.node == self._node_id:
             raise Refused("self", f"{args.node} cannot evict itself; use another node")
-        keepers = await self._followed_by(args.node)
+        keepers = await self._keepers_for_node(args.node)
         if not args.force and args.node in await self._alive():
             raise Refused(
                 "alive",
                 f"{args.node} is alive, or its session has not expired yet; stop it and wait, "
                 "or add --force",
             )
-        async for row in self._gate(keepers, args, caller, evicted=True):
+        async for row in self._write_to_logs(keepers, args, caller, evicted=True):
             yield row
 
     @VERBS.add(
@@ -201,16 +201,16 @@ class RetentionVerbs:
         OfNode,
         about="Let an evicted node use the state logs again",
         counts_as="harmless",
-        **_GATE,
+        **_EVICTION_OPTIONS,
     )
     async def admit(self, args: OfNode, caller: Caller) -> Rows:
         if args.node == self._node_id:
             raise Refused("self", f"{args.node} cannot readmit itself; add --on with another node")
-        keepers = await self._followed_by(args.node)
-        async for row in self._gate(keepers, args, caller, evicted=False):
+        keepers = await self._keepers_for_node(args.node)
+        async for row in self._write_to_logs(keepers, args, caller, evicted=False):
             yield row
 
-    async def _gate(
+    async def _write_to_logs(
         self, keepers: Sequence[LogKeeper], args: OfNode, caller: Caller, *, evicted: bool
     ) -> Rows:
         """Write the eviction or readmission of a node to each log, and yield the results.
@@ -240,9 +240,9 @@ class RetentionVerbs:
             )
         if is_unconfirmed:
             message = f"the broker did not confirm a record; run it again with --op-id {op_id}"
-            raise Refused("partial", message, PARTIAL)
+            raise Refused("partial", message, EXIT_PARTIAL)
 
-    async def _followed_by(self, node: str) -> list[LogKeeper]:
+    async def _keepers_for_node(self, node: str) -> list[LogKeeper]:
         """Return the keepers of all logs. Raises Refused if `node` has never had a copy of any."""
         keepers = [self._keeper(domain.name) for domain in self._domains()]
         known: set[str] = set()
@@ -280,7 +280,7 @@ class RetentionVerbs:
     @VERBS.add("retention.snapshot", OfLog, target=_the_log, people_only=True, counts_as="harmless")
     async def snapshot(self, args: OfLog, caller: Caller) -> Rows:
         keeper = self._retention.copy_to_back_up(self._domain(args.log).name)
-        own = keeper.position()
+        progress = keeper.position()
         path = keeper.scratch.path(f"backup-{secrets.token_hex(6)}")
         at = await keeper.replica.snapshot(path)
         yield SnapshotRow(
@@ -290,7 +290,8 @@ class RetentionVerbs:
             position=at.position,
             identity=at.identity,
             until=moment(at.at_us) if at.seq else None,
-            fault=own.error if own.finding else "",  # a finding: the copy does not fit the log
+            # A finding: the copy does not fit the log.
+            fault=progress.error if progress.finding else "",
         )
 
     @VERBS.add("retention.backed-up", BackedUp, people_only=True, counts_as="harmless")
@@ -314,7 +315,9 @@ class RetentionVerbs:
             if domain.name == name:
                 return domain
         names = ", ".join(domain.name for domain in self._domains())
-        raise Refused("unknown_log", f"there is no log {name[:SHOWN]!r}; there are: {names}", USAGE)
+        raise Refused(
+            "unknown_log", f"there is no log {name[:SHOWN]!r}; there are: {names}", EXIT_USAGE
+        )
 
     def _keeper(self, name: str) -> LogKeeper:
         keeper = self._retention.keeper(self._domain(name).name)

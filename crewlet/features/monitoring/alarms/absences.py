@@ -11,8 +11,8 @@ from typing import Final
 from crewlet.broker.replication import Replica, Replication, peer_id
 from crewlet.features.monitoring.alarms.facts import Absent
 
-LOOK_S: Final = 15.0
-AFTER_S: Final = 120.0
+POLL_S: Final = 15.0
+ALARM_AFTER_S: Final = 120.0
 
 
 class AbsenceTracker:
@@ -27,31 +27,31 @@ class AbsenceTracker:
         # For each stream and server that is behind: since when, and for how long it was seen so.
         self._seen: dict[tuple[str, str], tuple[datetime, float]] = {}
 
-    def see(self, found: Replication, nodes: Mapping[str, str], now: datetime) -> None:
-        """Update `lasting` from the cluster's present state. Call this every LOOK_S.
+    def see(self, replication: Replication, nodes: Mapping[str, str], now: datetime) -> None:
+        """Update `lasting` from the cluster's present state. Call this every POLL_S.
 
         `nodes` maps each known node to its state.
         """
         names = {peer_id(node): node for node in nodes}
-        behind = list(found.behind)
-        if surplus := len(found.voters) > self._members:
+        behind = list(replication.behind)
+        if surplus := len(replication.voters) > self._members:
             # The cluster has more voters than are listed, as after a member got a new id. A missing
             # voter may hold no stream, but it still counts for the majority.
             alive = {peer for peer, node in names.items() if nodes[node] != "gone"}
-            behind += [Replica("", peer) for peer in found.voters if peer not in alive]
+            behind += [Replica("", peer) for peer in replication.voters if peer not in alive]
         before, self._seen = self._seen, {}
         lasting = {}
         for one in behind:
             # The time is counted for each stream apart. Under load, a server is often behind on
             # some stream, but not for long on the same one.
             since, seen_s = before.get((one.stream, one.peer), (now, 0.0))
-            self._seen[one.stream, one.peer] = (since, seen_s + LOOK_S)
-            if seen_s >= AFTER_S and one.peer not in lasting:
+            self._seen[one.stream, one.peer] = (since, seen_s + POLL_S)
+            if seen_s >= ALARM_AFTER_S and one.peer not in lasting:
                 server = one.server or names.get(one.peer, "")
                 lasting[one.peer] = Absent(
                     server=server,
                     since=since,
-                    holders=tuple(name for name in found.holders if name != server),
+                    holders=tuple(name for name in replication.holders if name != server),
                     gone=nodes.get(server) == "gone",
                     surplus=surplus,
                 )

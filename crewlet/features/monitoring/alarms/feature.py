@@ -17,7 +17,7 @@ from crewlet.broker.replication import SupportsReplication
 from crewlet.common.chores import Chore
 from crewlet.errors import StoreUnavailable
 from crewlet.features.monitoring.alarms import Alarm, rules
-from crewlet.features.monitoring.alarms.absences import LOOK_S, AbsenceTracker
+from crewlet.features.monitoring.alarms.absences import POLL_S, AbsenceTracker
 from crewlet.features.monitoring.alarms.facts import Absent, FleetFacts, NodeFacts
 from crewlet.features.monitoring.alarms.lasting import FailureTracker
 from crewlet.features.monitoring.alarms.unreadable_rows import VERBS as ROW_VERBS
@@ -28,10 +28,10 @@ from crewlet.framework.peers import ask_peer
 if TYPE_CHECKING:
     from crewlet.features.monitoring.alarms.survey import Survey
 
-PARTIAL: Final = 4
+EXIT_PARTIAL: Final = 4
 """The exit code of a listing that is incomplete."""
 
-PEER_S: Final = 7.0
+PEER_TIMEOUT_S: Final = 7.0
 """Longer than a node waits for its broker, so that a slow broker makes no node look silent."""
 
 
@@ -53,8 +53,8 @@ class NodeAlarms:
         self.host = host
         cluster = host.settings.stream.cluster
         self.absences = AbsenceTracker(len(cluster.peers) if cluster else 0)
-        self._lasting: list[FailureTracker] = []
-        self._last: dict[str, list[Alarm]] = {}
+        self._failure_trackers: list[FailureTracker] = []
+        self._previous_alarms: dict[str, list[Alarm]] = {}
 
     @cached_property
     def survey(self) -> Survey:
@@ -72,12 +72,18 @@ class NodeAlarms:
 
     def lasting(self, code: str, what: str, fix: str) -> FailureTracker:
         """Register and return an alarm that another feature raises by reporting failures."""
-        self._lasting.append(FailureTracker(code, what, fix, self.host.clock))
-        return self._lasting[-1]
+        self._failure_trackers.append(FailureTracker(code, what, fix, self.host.clock))
+        return self._failure_trackers[-1]
 
     def of_node(self, facts: NodeFacts) -> list[Alarm]:
-        own = (replace(alarm, node=facts.node) for one in self._lasting if (alarm := one.alarm()))
-        return self._dated("node", rules.ordered([*rules.node_alarms(facts), *own]), facts.now)
+        own = (
+            replace(alarm, node=facts.node)
+            for one in self._failure_trackers
+            if (alarm := one.alarm())
+        )
+        return self._with_start_times(
+            "node", rules.ordered([*rules.node_alarms(facts), *own]), facts.now
+        )
 
     def of_broker(self) -> list[Alarm]:
         """Return what this node knows of its broker without asking it."""
@@ -88,21 +94,23 @@ class NodeAlarms:
             connected=host.broker.connected,
             trouble=trouble_of(host.broker),
         )
-        return self._dated("broker", rules.node_alarms(facts), facts.now)
+        return self._with_start_times("broker", rules.node_alarms(facts), facts.now)
 
     def of_fleet(self, facts: FleetFacts) -> list[Alarm]:
         facts = replace(facts, absent=(*facts.absent, *self.absences.lasting))
-        return self._dated("fleet", rules.fleet_alarms(facts), facts.now)
+        return self._with_start_times("fleet", rules.fleet_alarms(facts), facts.now)
 
     def of_unanswered(self, nodes: Iterable[str]) -> list[Alarm]:
         now = self.host.clock.now()
         what = "did not answer"
-        return self._dated("unanswered", [rules.silent(node, what, now) for node in nodes], now)
+        return self._with_start_times(
+            "unanswered", [rules.silent(node, what, now) for node in nodes], now
+        )
 
-    def _dated(self, kind: str, alarms: list[Alarm], now: datetime) -> list[Alarm]:
+    def _with_start_times(self, kind: str, alarms: list[Alarm], now: datetime) -> list[Alarm]:
         """Return the alarms with the times when each was first seen, and remember them."""
-        self._last[kind] = rules.dated(alarms, self._last.get(kind, ()), now)
-        return self._last[kind]
+        self._previous_alarms[kind] = rules.dated(alarms, self._previous_alarms.get(kind, ()), now)
+        return self._previous_alarms[kind]
 
 
 VERBS: Final = Verbs[NodeAlarms]()
@@ -112,7 +120,7 @@ async def setup(host: Host) -> Parts:
     alarms = NodeAlarms(host)
     if host.settings.stream.replicas > 1 and isinstance(host.broker, SupportsReplication):
         look = partial(alarms.look_at_replicas, host.broker)
-        host.chores.start(Chore("replicas", look, LOOK_S, first_s=LOOK_S), host.closers)
+        host.chores.start(Chore("replicas", look, POLL_S, first_s=POLL_S), host.closers)
     return Parts(verbs=VERBS.bound(alarms) | ROW_VERBS.bound(host), provides=(alarms,))
 
 
@@ -130,7 +138,7 @@ async def of_fleet(alarms: NodeAlarms, _: Nothing, caller: Caller) -> Rows:
         yield alarm
     if missing:
         why = f"the list is incomplete: no answer from {', '.join(missing)}"
-        raise Refused("partial", why, exit=PARTIAL)
+        raise Refused("partial", why, exit=EXIT_PARTIAL)
 
 
 async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alarm], list[str]]:
@@ -138,7 +146,7 @@ async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alar
     host = alarms.host
     peers = [id for id in await host.fleet.alive() if id != host.node_id]
     replies = asyncio.gather(*(_ask(host, peer, caller) for peer in peers))
-    (found, fleet), reports = await asyncio.gather(_known_here(alarms), replies)
+    (found, fleet), reports = await asyncio.gather(_local_alarms_and_fleet_facts(alarms), replies)
     if fleet is not None:
         absent = tuple(server for report in reports for one in report for server in one.absent)
         found += alarms.of_fleet(replace(fleet, absent=absent))
@@ -146,17 +154,19 @@ async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alar
     found += [alarm for report in reports for one in report for alarm in one.alarms]
     named = {alarm.node for alarm in found if alarm.code in ("node_silent", "node_gone")}
     found += alarms.of_unanswered(peer for peer in missing if peer not in named)
-    return rules.ordered(rules.without_echoes(found)), missing
+    return rules.ordered(rules.without_duplicate_causes(found)), missing
 
 
 async def _ask(host: Host, peer: str, caller: Caller) -> list[Report]:
     """Return a list with the peer's one report, or [] if the peer does not answer."""
     return await ask_peer(
-        host.broker, peer, "alarms.local", Nothing(), caller, Report, within_s=PEER_S
+        host.broker, peer, "alarms.local", Nothing(), caller, Report, within_s=PEER_TIMEOUT_S
     )
 
 
-async def _known_here(alarms: NodeAlarms) -> tuple[list[Alarm], FleetFacts | None]:
+async def _local_alarms_and_fleet_facts(
+    alarms: NodeAlarms,
+) -> tuple[list[Alarm], FleetFacts | None]:
     """Return this node's alarms, and the facts about the fleet.
 
     Those are None while the broker does not answer, because this node's view is then stale.

@@ -11,7 +11,7 @@ from actors.ports import Clock
 from actors.retry import is_brief
 from crewlet.features.monitoring.alarms.alarm import Alarm
 
-AFTER: Final = timedelta(minutes=5)
+ALARM_AFTER: Final = timedelta(minutes=5)
 MAX_REASON_CHARS: Final = 400
 
 log = structlog.get_logger(__name__)
@@ -59,8 +59,8 @@ class FailureTracker:
         self.ended()
 
     def alarm(self) -> Alarm | None:
-        """Return the alarm if the work has been failing for at least AFTER, else None."""
-        if self._since is None or self._clock.now() - self._since < AFTER:
+        """Return the alarm if the work has been failing for at least ALARM_AFTER, else None."""
+        if self._since is None or self._clock.now() - self._since < ALARM_AFTER:
             return None
         text = f"{self._what}: {self.reason}"
         return Alarm(code=self._code, since=self._since, text=text, fix=self._fix)

@@ -28,12 +28,12 @@ from crewlet.features.monitoring.alarms.state_logs import log_alarms
 from crewlet.storage.history.coverage import Missing
 from crewlet.turns.outages.rules import BUDGET, PROVIDER, SETUP, Outage
 
-STALLED: Final = timedelta(minutes=5)
+STALLED_AFTER: Final = timedelta(minutes=5)
 """How long a message may wait for a seat that nothing holds."""
 
-REFUSED: Final = timedelta(minutes=15)
+REFUSED_ALARM_LASTS: Final = timedelta(minutes=15)
 """How long `webhooks_refused` stays after the last refusal."""
-DROPPED: Final = timedelta(minutes=5)
+DROPPED_ALARM_LASTS: Final = timedelta(minutes=5)
 """How long `record_dropping` stays after the last dropped event."""
 
 COMPARED_CHARS: Final = 200
@@ -41,13 +41,13 @@ COMPARED_CHARS: Final = 200
 _VARIABLE: Final = re.compile(r"""'[^']*'|"[^"]*"|\S*\d\S*""")
 """The parts of a reason that differ with each message: quoted text, and words with a digit."""
 
-UNPOSTED: Final = timedelta(hours=24)
+UNPOSTED_ALARM_LASTS: Final = timedelta(hours=24)
 """How long the alarm stays after an answer was not posted."""
 
 PARTIAL_SHARE: Final = 0.05
 """The share of partial history reads above which the alarm is raised."""
 
-NAMED: Final = 5
+MAX_LISTED: Final = 5
 """Maximum number of seats that a text lists."""
 
 _UNEXPLAINED: Final = ("idle", "detached", "not_here", "no_owner", "no_handler", "silent")
@@ -56,18 +56,18 @@ _UNEXPLAINED: Final = ("idle", "detached", "not_here", "no_owner", "no_handler",
 In any other, a person has chosen the wait, or another alarm reports it.
 """
 
-_HOLDS: Final = {
+_HOLD_TEXTS: Final = {
     SETUP: ("a wrong set-up", "{} tries again now"),
     PROVIDER: ("an unavailable provider", "the node tries again by itself; {} tries now"),
     BUDGET: ("a budget", "wait for the reset ({}), or `crewlet apply` a higher limit"),
 }
 """For each kind of hold, its cause and its remedy. `{}` is filled with a command."""
 
-_NODES: Final = remedy("node", "ls")
+_LIST_NODES: Final = remedy("node", "ls")
 
 _REPAIR: Final = "restore a new backup into empty folders (docs/guide/fleet.md#repairing-a-cluster)"
 
-_RECORD: Final = {
+_EVENT_STORE_TEXTS: Final = {
     "full": "the event store has stopped writing, to leave the disk to the broker",
     "broken": "a file of the event store was corrupt",
     "unwritable": "the event store cannot write",
@@ -77,20 +77,30 @@ _RECORD: Final = {
 
 def node_alarms(facts: NodeFacts) -> list[Alarm]:
     """Return the alarms of one node and its seats."""
-    rules = (_broker, _behind, _stuck, _idle, _held, _unposted, _refused, _record, _history)
+    rules = (
+        _broker,
+        _old_revision,
+        _stuck,
+        _stalled_runs,
+        _held_seats,
+        _unposted,
+        _refused_webhooks,
+        _event_store,
+        _history,
+    )
     others = (_damaged, _unreadable, _chores, log_alarms)
     found = [alarm for rule in (*rules, *others) for alarm in rule(facts)]
-    found += _stalled(facts.backlogs or (), facts.now)
+    found += _stalled_mail(facts.backlogs or (), facts.now)
     return ordered(replace(alarm, node=facts.node) for alarm in found)
 
 
 def fleet_alarms(facts: FleetFacts) -> list[Alarm]:
     """Return the alarms that any node can raise."""
     found = [
-        *_gone(facts),
+        *_missing_nodes(facts),
         *_unplaceable(facts),
-        *_dead(facts),
-        *_stalled(facts.backlogs, facts.now),
+        *_dead_letters(facts),
+        *_stalled_mail(facts.backlogs, facts.now),
     ]
     found += [silent(node, "has not renewed its session", facts.now) for node in facts.silent]
     return ordered(found)
@@ -103,8 +113,8 @@ def silent(node: str, what: str, now: datetime) -> Alarm:
         since=now,
         node=node,
         text=f"{node} {what}, so its alarms are unknown",
-        fix=f"unless it is starting or older, check its process and network ({_NODES})",
-        remedies=(_NODES,),
+        fix=f"unless it is starting or older, check its process and network ({_LIST_NODES})",
+        remedies=(_LIST_NODES,),
     )
 
 
@@ -114,7 +124,7 @@ def ordered(alarms: Iterable[Alarm]) -> list[Alarm]:
     return sorted(alarms, key=lambda one: (rank.get(one.code, len(rank)), one.node, one.since))
 
 
-def without_echoes(alarms: Sequence[Alarm]) -> list[Alarm]:
+def without_duplicate_causes(alarms: Sequence[Alarm]) -> list[Alarm]:
     """Drop `history_partial` while a node is gone.
 
     Every other node misses that node in its history reads, and would report the same cause again.
@@ -137,7 +147,7 @@ def dated(alarms: Iterable[Alarm], before: Iterable[Alarm], now: datetime) -> li
 
 def may_stall(backlog: Backlog, now: datetime) -> bool:
     """Whether nothing explains the backlog, so that it is stalled if its oldest message is old."""
-    had_recent_turn = backlog.last_turn is not None and now - backlog.last_turn < STALLED
+    had_recent_turn = backlog.last_turn is not None and now - backlog.last_turn < STALLED_AFTER
     is_retrying = backlog.in_flight > 0 and backlog.state == "idle"
     return backlog.state in _UNEXPLAINED and not is_retrying and not had_recent_turn
 
@@ -150,8 +160,10 @@ def _broker(facts: NodeFacts) -> Iterator[Alarm]:
         yield Alarm(code=code, since=now, text=trouble.summary, fix=trouble.detail)
     elif not facts.connected:
         text = "the broker does not answer: no webhook is accepted and no turn starts"
-        fix = f"check the broker and the network; a cluster needs most of its members ({_NODES})"
-        yield Alarm(code="broker_away", since=now, text=text, fix=fix, remedies=(_NODES,))
+        fix = (
+            f"check the broker and the network; a cluster needs most of its members ({_LIST_NODES})"
+        )
+        yield Alarm(code="broker_away", since=now, text=text, fix=fix, remedies=(_LIST_NODES,))
 
 
 def _damaged(facts: NodeFacts) -> Iterator[Alarm]:
@@ -159,7 +171,7 @@ def _damaged(facts: NodeFacts) -> Iterator[Alarm]:
         yield Alarm(
             code="storage_damaged",
             since=damage.since,
-            text=f"the broker's files were damaged: {'; '.join(damage.lines[-NAMED:])}",
+            text=f"the broker's files were damaged: {'; '.join(damage.lines[-MAX_LISTED:])}",
             fix="check the disk, and make a backup. If a seat's message is lost, cancel its task "
             f"and send it again under a new id. To end this alarm, delete {damage.report}",
             count=len(damage.lines),
@@ -169,7 +181,7 @@ def _damaged(facts: NodeFacts) -> Iterator[Alarm]:
 
 def _unreadable(facts: NodeFacts) -> Iterator[Alarm]:
     if rows := facts.unreadable_rows:
-        named = ", ".join(rows[:NAMED])
+        named = ", ".join(rows[:MAX_LISTED])
         yield Alarm(
             code="row_unreadable",
             since=facts.now,
@@ -181,7 +193,7 @@ def _unreadable(facts: NodeFacts) -> Iterator[Alarm]:
         )
 
 
-def _behind(facts: NodeFacts) -> Iterator[Alarm]:
+def _old_revision(facts: NodeFacts) -> Iterator[Alarm]:
     if facts.behind:
         text = f"{facts.node} runs an older revision, {facts.behind}"
         fix = "fix that, and `crewlet apply` the same file again"
@@ -209,7 +221,7 @@ def _stuck(facts: NodeFacts) -> Iterator[Alarm]:
             )
 
 
-def _idle(facts: NodeFacts) -> Iterator[Alarm]:
+def _stalled_runs(facts: NodeFacts) -> Iterator[Alarm]:
     """Yield an alarm for each turn whose program has shown no activity for too long."""
     for turn in facts.turns:
         if turn.stalls_at is not None and turn.stalls_at <= facts.now:
@@ -223,9 +235,9 @@ def _idle(facts: NodeFacts) -> Iterator[Alarm]:
             )
 
 
-def _held(facts: NodeFacts) -> Iterator[Alarm]:
+def _held_seats(facts: NodeFacts) -> Iterator[Alarm]:
     """Yield one alarm for each kind of hold, since one outage often holds many seats."""
-    for hold, (cause, fix) in _HOLDS.items():
+    for hold, (cause, fix) in _HOLD_TEXTS.items():
         held = sorted((one.since, seat) for seat, one in facts.outages.items() if one.hold == hold)
         if not held:
             continue
@@ -239,7 +251,7 @@ def _held(facts: NodeFacts) -> Iterator[Alarm]:
             since=first.since,
             seats=tuple(seats),
             causes=tuple(sorted({_cause(facts.outages[seat]) for seat in seats})),
-            seat=_only(seats),
+            seat=_only_seat(seats),
             count=len(seats),
             text=f"{cause} holds {_listed(seats)}{whose}: {first.reason}",
             fix="; ".join(filter(None, (first.fix, fix.format(command)))),
@@ -259,7 +271,7 @@ def _cause(outage: Outage) -> str:
     return next((one.command for one in outage.remedies if one.verb == "secret.set"), outage.fix)
 
 
-def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
+def _stalled_mail(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
     """Yield one alarm for all seats whose mail waits without a reason, and one for the router.
 
     The router's backlog has an empty `seat`.
@@ -267,7 +279,7 @@ def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
     stalled = sorted(
         (one.oldest, one.seat, one.waiting + one.in_flight)
         for one in backlogs
-        if one.oldest is not None and now - one.oldest >= STALLED and may_stall(one, now)
+        if one.oldest is not None and now - one.oldest >= STALLED_AFTER and may_stall(one, now)
     )
     if of_seats := [(since, seat, count) for since, seat, count in stalled if seat]:
         seats = [seat for _, seat, _ in of_seats]
@@ -276,7 +288,7 @@ def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
         yield Alarm(
             code="mail_stalled",
             since=of_seats[0][0],
-            seat=_only(seats),
+            seat=_only_seat(seats),
             count=len(seats),
             causes=tuple(seats),
             text=f"no turn starts for {mail} to {_listed(seats)}",
@@ -300,7 +312,7 @@ def _chores(facts: NodeFacts) -> Iterator[Alarm]:
     failures = [one for one in facts.failing_chores if facts.connected or not one.is_foreseen]
     if not failures:
         return
-    errors = "; ".join(f"`{one.chore}`: {one.error}" for one in failures[:NAMED])
+    errors = "; ".join(f"`{one.chore}`: {one.error}" for one in failures[:MAX_LISTED])
     yield Alarm(
         code="chore_failing",
         since=min(facts.now if one.is_foreseen else one.since for one in failures),
@@ -318,7 +330,7 @@ def _unposted(facts: NodeFacts) -> Iterator[Alarm]:
         yield Alarm(
             code="answers_not_posted",
             since=rows[-1].at,
-            seat=_only(list({row.seat for row in rows})),
+            seat=_only_seat(list({row.seat for row in rows})),
             count=len(rows),
             causes=tuple(sorted({cause_of_failure(one.seat, one.at, one.summary) for one in rows})),
             text=f"{counted(len(rows), 'answer')} did not arrive; the newest: {rows[0].summary}",
@@ -326,9 +338,9 @@ def _unposted(facts: NodeFacts) -> Iterator[Alarm]:
         )
 
 
-def _refused(facts: NodeFacts) -> Iterator[Alarm]:
+def _refused_webhooks(facts: NodeFacts) -> Iterator[Alarm]:
     for one in facts.refusals:
-        if facts.now - one.last < REFUSED:
+        if facts.now - one.last < REFUSED_ALARM_LASTS:
             yield Alarm(
                 code="webhooks_refused",
                 since=one.since,
@@ -348,14 +360,14 @@ def _remedy(refusal: Refusal, node: str) -> str:
     return "correct the webhook's settings at the sender or in the company file"
 
 
-def _record(facts: NodeFacts) -> Iterator[Alarm]:
+def _event_store(facts: NodeFacts) -> Iterator[Alarm]:
     """Yield an alarm if the node's event store cannot write, or has recently dropped events."""
     health = facts.record
-    if health.state in _RECORD:
-        text = _RECORD[health.state]
+    if health.state in _EVENT_STORE_TEXTS:
+        text = _EVENT_STORE_TEXTS[health.state]
         yield Alarm(code=f"record_{health.state}", since=facts.now, text=text, fix=health.detail)
         return
-    recent = [gap for gap in health.gaps if facts.now - gap.until < DROPPED]
+    recent = [gap for gap in health.gaps if facts.now - gap.until < DROPPED_ALARM_LASTS]
     if health.dropped and recent:
         yield Alarm(
             code="record_dropping",
@@ -371,7 +383,7 @@ def _record(facts: NodeFacts) -> Iterator[Alarm]:
 def _history(facts: NodeFacts) -> Iterator[Alarm]:
     """Yield an alarm if too many recent reads of the fleet's history lacked a node's part."""
     if facts.partial_reads > PARTIAL_SHARE * facts.reads:
-        reasons = "".join(f". {one.node}: {one.error}" for one in facts.missing[:NAMED])
+        reasons = "".join(f". {one.node}: {one.error}" for one in facts.missing[:MAX_LISTED])
         yield Alarm(
             code="history_partial",
             since=facts.now,
@@ -389,7 +401,7 @@ def _history_fix(missing: Sequence[Missing]) -> str:
     """
     steps = []
     if present := [one.node for one in missing if one.ends is None]:
-        steps.append(f"check the log and the network of {_listed(present)} ({_NODES})")
+        steps.append(f"check the log and the network of {_listed(present)} ({_LIST_NODES})")
     steps.append("the alarm ends five minutes after the last incomplete read")
     if ends := {one.node: one.ends for one in missing if one.ends is not None}:
         steps.append(
@@ -399,7 +411,7 @@ def _history_fix(missing: Sequence[Missing]) -> str:
     return "; ".join(steps)
 
 
-def _gone(facts: FleetFacts) -> Iterator[Alarm]:
+def _missing_nodes(facts: FleetFacts) -> Iterator[Alarm]:
     """Yield one alarm for each node or server that is missing.
 
     A dead node and its absent server share the code `node_gone`, so that a person is told once.
@@ -414,9 +426,9 @@ def _gone(facts: FleetFacts) -> Iterator[Alarm]:
             since=facts.now,
             node=node,
             text=f"{node} is gone without a drain: it has died or lost its network",
-            fix=f"check its machine, and start it with its own `--node` and `--data` ({_NODES}); "
-            "a machine that replaces a member must keep its id",
-            remedies=(_NODES,),
+            fix="check its machine, and start it with its own `--node` and `--data` "
+            f"({_LIST_NODES}); a machine that replaces a member must keep its id",
+            remedies=(_LIST_NODES,),
         )
 
 
@@ -447,7 +459,7 @@ def _unplaceable(facts: FleetFacts) -> Iterator[Alarm]:
         yield Alarm(
             code="seats_unplaceable",
             since=facts.now,
-            seat=_only(seats),
+            seat=_only_seat(seats),
             count=len(seats),
             causes=tuple(seats),
             text=f"no node may work {_listed(seats)} ({facts.unplaceable[seats[0]]})",
@@ -465,7 +477,7 @@ def cause_of_failure(seat: str, at: datetime, reason: str) -> str:
     return f"{seat} {at:%Y-%m-%dT%H} {zlib.crc32(words.encode(errors='replace')):08x}"
 
 
-def _dead(facts: FleetFacts) -> Iterator[Alarm]:
+def _dead_letters(facts: FleetFacts) -> Iterator[Alarm]:
     if (dead := facts.dead) is not None:
         fix, remedies = _dead_fix(dead)
         letters = counted(dead.count, "dead letter")
@@ -473,7 +485,7 @@ def _dead(facts: FleetFacts) -> Iterator[Alarm]:
         yield Alarm(
             code="dead_letters",
             since=dead.since,
-            seat=_only(dead.seats),
+            seat=_only_seat(dead.seats),
             causes=(*dead.seats, *dead.causes),
             count=dead.count,
             text=f"{letters} of {whose}; the newest: {dead.reason}",
@@ -483,7 +495,10 @@ def _dead(facts: FleetFacts) -> Iterator[Alarm]:
 
 
 def _dead_fix(dead: DeadLetters) -> tuple[str, tuple[Remedy, ...]]:
-    """Of several dead letters it names no single one, whose replay would overtake the others."""
+    """Return the advice for dead letters, and its commands.
+
+    If there are several, it advises replaying all. Replaying only one would change their order.
+    """
     if dead.count > 1:
         listed = remedy("dlq", "list")
         return f"{listed}; fix the cause and `crewlet dlq replay --all`", (listed,)
@@ -491,11 +506,11 @@ def _dead_fix(dead: DeadLetters) -> tuple[str, tuple[Remedy, ...]]:
     return f"{show}; fix the cause and {replay}, or {drop}", (show, replay, drop)
 
 
-def _only(seats: Sequence[str]) -> str:
+def _only_seat(seats: Sequence[str]) -> str:
     """Return the seat if there is exactly one, or else ''."""
     return seats[0] if len(seats) == 1 else ""
 
 
 def _listed(seats: Sequence[str]) -> str:
-    more = f" and {len(seats) - NAMED:,} more" if len(seats) > NAMED else ""
-    return ", ".join(seats[:NAMED]) + more
+    more = f" and {len(seats) - MAX_LISTED:,} more" if len(seats) > MAX_LISTED else ""
+    return ", ".join(seats[:MAX_LISTED]) + more

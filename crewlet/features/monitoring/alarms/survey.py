@@ -36,7 +36,11 @@ from crewlet.features.monitoring.alarms.facts import (
     NodeFacts,
     Refusal,
 )
-from crewlet.features.monitoring.alarms.rules import UNPOSTED, cause_of_failure, may_stall
+from crewlet.features.monitoring.alarms.rules import (
+    UNPOSTED_ALARM_LASTS,
+    cause_of_failure,
+    may_stall,
+)
 from crewlet.framework.feature import Host
 from crewlet.inbound.refusals import UNKNOWN_SOURCE
 from crewlet.storage.event_store.rows import EventRow, Filter
@@ -44,24 +48,24 @@ from crewlet.turns.outages.rules import Outage
 
 type Mail = Mapping[Mailbox, MailboxState]
 
-LISTING_S: Final = 5.0
+LISTING_TIMEOUT_S: Final = 5.0
 """A broker that does not list the mailboxes within this time counts as away."""
 
-DETAILS_S: Final = 2.0
+STEP_TIMEOUT_S: Final = 2.0
 """The time limit for each step after the listing.
 
 Together they keep a scrape under Prometheus's default timeout of 10 s.
 """
 
-PEEKED: Final = 200
+MAX_PEEKED_MAILBOXES: Final = 200
 """The most mailboxes whose oldest message is read. Seats longest without a turn come first."""
 
-AT_A_TIME: Final = 20
+PEEK_BATCH_SIZE: Final = 20
 """How many mailboxes are read at once."""
-DESCRIBED: Final = 256
+STATES_BATCH_SIZE: Final = 256
 """How many seats' states are asked for at once."""
 
-COUNTED_ANSWERS: Final = 100
+MAX_COUNTED_ANSWERS: Final = 100
 """The most answers that were not posted that the alarm counts."""
 MAX_REASON: Final = 300
 
@@ -76,13 +80,13 @@ class Survey:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._vitals = host.vitals
-        self._dead: DeadLetters | None = None
-        # The counts of dead letters and the last one's position, when `_dead` was computed.
+        self._dead_letters: DeadLetters | None = None
+        # The counts of dead letters and the last one's position, when `_dead_letters` was computed.
         self._counted: tuple[Counts, LetterCursor | None] | None = None
 
     async def mail(self) -> Mail | None:
         """Return the counts of all inboxes; None if the broker does not answer."""
-        async with _within(LISTING_S):
+        async with _best_effort(LISTING_TIMEOUT_S):
             if self._host.broker.connected:
                 listed = await self._host.broker.list(topics.INBOXES)
                 return {state.mailbox: state for state in listed}
@@ -96,9 +100,9 @@ class Survey:
     async def states(self, seats: Sequence[Seat]) -> dict[str, str]:
         """Return the `why` code of each of this node's `seats`; `unknown` if time ran out."""
         states = {seat.handle: "unknown" for seat in seats}
-        async with _within(DETAILS_S):
-            for start in range(0, len(seats), DESCRIBED):
-                states.update(await self._vitals.states(seats[start : start + DESCRIBED]))
+        async with _best_effort(STEP_TIMEOUT_S):
+            for start in range(0, len(seats), STATES_BATCH_SIZE):
+                states.update(await self._vitals.states(seats[start : start + STATES_BATCH_SIZE]))
         return states
 
     async def of_node(self, mail: Mail | None, *, ages: bool = False) -> NodeFacts:
@@ -140,7 +144,7 @@ class Survey:
         barred = {seat.handle: "; ".join(fleet.barred(seat.demand)) for seat in unowned}
         states = {handle: "unplaceable" if why else "no_owner" for handle, why in barred.items()}
         backlogs = self._backlogs(mail, states)
-        async with _within(DETAILS_S):
+        async with _best_effort(STEP_TIMEOUT_S):
             unrouted, _ = await asyncio.gather(self._unrouted(), self._count_dead())
             backlogs += unrouted
         nodes = await fleet.states()
@@ -150,7 +154,7 @@ class Survey:
             silent=tuple(id for id in nodes if nodes[id] == "silent" and id != host.node_id),
             missed=tuple(fleet.missed()),
             unplaceable={handle: why for handle, why in barred.items() if why},
-            dead=self._dead,
+            dead=self._dead_letters,
         )
 
     def _outages(self, seats: Sequence[Seat], mail: Mail) -> dict[str, Outage]:
@@ -170,11 +174,11 @@ class Survey:
     async def _unposted(self) -> tuple[EventRow, ...]:
         """Return this node's recent events about answers that could not be posted."""
         rows: Sequence[EventRow] = ()
-        since = self._host.clock.now() - UNPOSTED
+        since = self._host.clock.now() - UNPOSTED_ALARM_LASTS
         wanted = Filter(type=types.ANSWER_NOT_POSTED, failed=True, since=since)
-        async with _within(DETAILS_S):
+        async with _best_effort(STEP_TIMEOUT_S):
             with contextlib.suppress(CrewletError):  # the event store has alarms of its own
-                rows, _ = await self._vitals.record.page(wanted, limit=COUNTED_ANSWERS)
+                rows, _ = await self._vitals.record.page(wanted, limit=MAX_COUNTED_ANSWERS)
         return tuple(replace(row, summary=_short(row.summary)) for row in rows)
 
     def _refusals(self) -> tuple[Refusal, ...]:
@@ -221,7 +225,7 @@ class Survey:
         ]
 
     async def _with_ages(self, backlogs: Sequence[Backlog], *, ages: bool) -> tuple[Backlog, ...]:
-        """Return the backlogs with `oldest` filled in, as far as PEEKED and DETAILS_S allow.
+        """Return the backlogs with `oldest` filled in, for as many as the limits allow.
 
         Those that may be stalled are read first. The others are read only with `ages`.
         """
@@ -236,9 +240,11 @@ class Survey:
                 for message in await self._host.broker.peek(mailbox, 1):
                     oldest[seat] = message.at
 
-        async with _within(DETAILS_S):
-            for start in range(0, min(len(wanted), PEEKED), AT_A_TIME):
-                await asyncio.gather(*(peek(one.seat) for one in wanted[start : start + AT_A_TIME]))
+        async with _best_effort(STEP_TIMEOUT_S):
+            for start in range(0, min(len(wanted), MAX_PEEKED_MAILBOXES), PEEK_BATCH_SIZE):
+                await asyncio.gather(
+                    *(peek(one.seat) for one in wanted[start : start + PEEK_BATCH_SIZE])
+                )
         return tuple(replace(one, oldest=oldest.get(one.seat)) for one in backlogs)
 
     async def _count_dead(self) -> None:
@@ -251,7 +257,7 @@ class Survey:
         counts = await count_letters(broker)
         counted = counts, await last_letter(broker) if counts.by_seat else None
         if counted != self._counted:
-            self._dead = _summary(counts, await letter_heads(broker, COUNTED))
+            self._dead_letters = _summary(counts, await letter_heads(broker, COUNTED))
             self._counted = counted
 
 
@@ -271,7 +277,7 @@ def _summary(counts: Counts, newest: Sequence[LetterHead]) -> DeadLetters | None
 
 
 @contextlib.asynccontextmanager
-async def _within(seconds: float) -> AsyncIterator[None]:
+async def _best_effort(seconds: float) -> AsyncIterator[None]:
     """Leave the block without an error if the broker fails or the time is up."""
     with contextlib.suppress(BrokerError, TimeoutError):
         async with asyncio.timeout(seconds):

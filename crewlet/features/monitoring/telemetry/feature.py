@@ -56,18 +56,24 @@ class Telemetry:
         self._host = host
         self._shutdowns: list[Callable[[], object]] = []
         host.closers.push_async_callback(self._flush)
-        if (tracers := _programs(otel.get_tracer_provider()) or self._own("traces")) is not None:
+        if (
+            tracers := _if_set_by_program(otel.get_tracer_provider())
+            or self._build_provider("traces")
+        ) is not None:
             self.tracing = Tracing(tracers, host.clock, content=captures_content(os.environ))
             root_samplers.append(self.tracing.samples)
             host.closers.callback(root_samplers.remove, self.tracing.samples)
-        if (meters := _programs(_global_meter_provider()) or self._own("metrics")) is not None:
+        if (
+            meters := _if_set_by_program(_global_meter_provider())
+            or self._build_provider("metrics")
+        ) is not None:
             self.meter = meters.get_meter(SCOPE)
 
     @property
     def tracer(self) -> otel.Tracer | None:
         return None if self.tracing is None else self.tracing.tracer
 
-    def _own(self, signal: Signal) -> Any:
+    def _build_provider(self, signal: Signal) -> Any:
         """Build the OTLP provider of a signal; None if it is not asked for or cannot be built."""
         export = export_of(signal, os.environ)
         problem = export.problem
@@ -111,7 +117,7 @@ class Telemetry:
             await asyncio.sleep(POLL_S)
 
 
-def _programs(provider: object) -> Any:
+def _if_set_by_program(provider: object) -> Any:
     """Return the global provider if the embedding program has set one, or else None.
 
     Until then, OpenTelemetry's API returns a placeholder of its own, which records nothing.

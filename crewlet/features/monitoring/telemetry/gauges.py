@@ -47,9 +47,9 @@ class NodeMetrics:
         if meter is not None:
             from crewlet.features.monitoring.telemetry.meter import connect
 
-            self.counts.forward = connect(meter, host.node_id, self._all)
+            self.counts.forward = connect(meter, host.node_id, self._all_values)
 
-    def _all(self) -> Values:
+    def _all_values(self) -> Values:
         """Return all gauges and counters.
 
         The exporter's thread calls this too. That is safe, because `dict.copy` is atomic, and
@@ -75,7 +75,7 @@ class NodeMetrics:
         from crewlet.features.monitoring.telemetry.prometheus import exposition
 
         await self._refresh()
-        return exposition(self._all(), self.counts.histograms)
+        return exposition(self._all_values(), self.counts.histograms)
 
     async def _refresh(self) -> None:
         """Read the gauges. Calls that overlap share one reading."""
@@ -87,14 +87,14 @@ class NodeMetrics:
         host = self._host
         survey = self._alarms.survey
         mail = await survey.mail()
-        own, fleet, states = await asyncio.gather(
+        node_facts, fleet, states = await asyncio.gather(
             survey.of_node(mail, ages=True),
             self._fleet_facts(mail),
             survey.states(survey.seats_of(host.node_id)),
         )
         seats = Counter({"idle": 0, "working": 0, **Counter(states.values())})
-        alarms = list(self._alarms.of_node(own))
-        backlogs = list(own.backlogs or ())
+        alarms = list(self._alarms.of_node(node_facts))
+        backlogs = list(node_facts.backlogs or ())
         shared: Values = {}
         if fleet is not None:
             unowned = (seat.handle for seat in survey.seats_of(None))
@@ -108,11 +108,11 @@ class NodeMetrics:
         self._gauges = {
             **self._totals(),
             **shared,
-            **({} if mail is None else self._mail(backlogs)),
-            **_of_copies(own.copies),
+            **({} if mail is None else self._mail_gauges(backlogs)),
+            **_state_log_gauges(node_facts.copies),
             names.SEATS: {(state,): count for state, count in seats.items()},
-            names.RUNNING: {(): len(own.turns)},
-            names.RECORD_SIZE: {(): own.record.bytes},
+            names.RUNNING: {(): len(node_facts.turns)},
+            names.RECORD_SIZE: {(): node_facts.record.bytes},
             names.ALARM: {(code,): raised[code] for code in CODES},
             names.INFO: {(host.node_id, host.company().name, __version__): 1},
         }
@@ -123,7 +123,7 @@ class NodeMetrics:
             return None
         return await self._alarms.survey.of_fleet(mail, ages=True)
 
-    def _mail(self, backlogs: Sequence[Backlog]) -> Values:
+    def _mail_gauges(self, backlogs: Sequence[Backlog]) -> Values:
         now = self._host.clock.now()
         oldest = min((one.oldest for one in backlogs if one.oldest is not None), default=now)
         return {
@@ -148,7 +148,7 @@ class NodeMetrics:
         }
 
 
-def _of_copies(copies: Sequence[CopyStatus]) -> Values:
+def _state_log_gauges(copies: Sequence[CopyStatus]) -> Values:
     """Return the gauges of the state logs. An unknown one is left out, since 0 looks healthy."""
     return {
         names.LOG_SERVING: {(one.domain,): int(not one.refusal) for one in copies},

@@ -102,7 +102,7 @@ def turn_spans(
     handle = turn.seat.handle
     error = end.outcome if end.failed else ""
     inbox = topics.inbox_of(handle)
-    delivery = _below(trace, "process")
+    delivery = _child_trace(trace, "process")
     process = Span(
         name=f"process {_template(inbox.topic)}",
         kind=SpanKind.CONSUMER,
@@ -202,7 +202,7 @@ def _calls(event: Event, rounds: Sequence[Round], tools: Sequence[ToolUse]) -> I
         yield Span(
             name=f"chat {call.model}".strip(),
             kind=SpanKind.CLIENT,
-            trace=_below(event.trace, f"round/{number}"),
+            trace=_child_trace(event.trace, f"round/{number}"),
             start=start,
             end=start + timedelta(milliseconds=call.ms),
             error=call.error_kind,
@@ -212,7 +212,7 @@ def _calls(event: Event, rounds: Sequence[Round], tools: Sequence[ToolUse]) -> I
         start = use.started_at or event.timestamp
         yield Span(
             name=f"execute_tool {use.name}",
-            trace=_below(event.trace, f"tool/{number}"),
+            trace=_child_trace(event.trace, f"tool/{number}"),
             start=start,
             end=start + timedelta(milliseconds=use.ms),
             error="tool_error" if use.failed else "",
@@ -272,7 +272,7 @@ def _messages(role: str, text: str, **more: str) -> str:
     return msgspec.json.encode([{"role": role, "parts": parts, **more}]).decode() if text else ""
 
 
-def _below(parent: Trace, name: str) -> Trace:
+def _child_trace(parent: Trace, name: str) -> Trace:
     """Return the trace of a child span, with an id that derives from its parent's and `name`."""
     span_id = hashlib.sha256(f"{parent.span_id}/{name}".encode()).hexdigest()[:16]
     return Trace(parent.trace_id, span_id, parent.span_id, parent.sampled)

@@ -25,7 +25,7 @@ from crewlet.turns.attempt import ABANDONED, MISCONFIGURED, UNAVAILABLE, Attempt
 
 SCOPE: Final = "crewlet"
 
-REMEMBERED: Final = 4096
+MAX_REMEMBERED_SPANS: Final = 4096
 """How many span ids are kept to recognise an event that is published again."""
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -96,7 +96,7 @@ class Tracing:
             if span.trace.span_id != current_span_id:
                 self._write(span)
             self._written[span_id] = None
-        if len(self._written) > REMEMBERED:
+        if len(self._written) > MAX_REMEMBERED_SPANS:
             del self._written[next(iter(self._written))]
 
     async def run_turn(

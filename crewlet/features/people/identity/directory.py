@@ -54,7 +54,7 @@ class Directory:
             return cache[by, value]
         question = arguments.Find(by=by, value=value)
         access = self._access("operator" if fresh else "rest", "identity")
-        with _cannot_tell():
+        with _errors_as_refusals():
             found = (await access.read(domain.FIND, question)).value
             # The node has just started, and the log does not have the file's human seats yet.
             if fresh and not found.adopted:
@@ -66,13 +66,13 @@ class Directory:
     async def all(self) -> list[Person]:
         from crewlet.features.people.identity import verbs
 
-        with _cannot_tell():
+        with _errors_as_refusals():
             return await verbs.all_people(self._access("rest", "identity"))
 
     async def held_seats(self, *, fresh: bool) -> HeldSeats:
         from crewlet.features.people.identity import verbs
 
-        with _cannot_tell():
+        with _errors_as_refusals():
             return await verbs.held_seats(self._access("operator" if fresh else "rest", "identity"))
 
     async def sign_in(self, visitor: Visitor) -> Person:
@@ -96,7 +96,7 @@ class Directory:
             first_sign_in = arguments.SignIn(
                 email=email, subject=subject, login=login, role=visitor.joins_as
             )
-            with _cannot_tell():
+            with _errors_as_refusals():
                 written = await self._access("operator", "sign-in").write(
                     domain.SIGN_IN, first_sign_in
                 )
@@ -112,7 +112,7 @@ class Directory:
         from crewlet.features.people.identity import teammate
 
         assert self._host is not None
-        with _cannot_tell():
+        with _errors_as_refusals():
             return await teammate.add(self._host, new, caller)
 
     def _login_for(self, email: str) -> str:
@@ -138,7 +138,7 @@ class Directory:
 
 
 @contextmanager
-def _cannot_tell() -> Iterator[None]:
+def _errors_as_refusals() -> Iterator[None]:
     """Turn the errors of the identity log into Refused, with a reason for the caller."""
     try:
         yield

@@ -34,10 +34,12 @@ class DisabledWatch:
     async def follow(self, company: Company) -> None:
         """Start the watch once a revision has `iam: true`, and have the set read again."""
         disabled = self._host.disabled
-        disabled.read_from(self._read if company.iam else None)
+        disabled.read_from(self._read_disabled_seats if company.iam else None)
         if company.iam and self._task is None:
             await disabled.refresh(exact=False)  # before the first notice
-            chore = Chore("disabled-people", self._refresh, self._every_s, wake=self._changed)
+            chore = Chore(
+                "disabled-people", self._refresh, self._poll_interval_s, wake=self._changed
+            )
             self._task = self._host.chores.create_task(chore)
         self._changed.set()
 
@@ -51,11 +53,12 @@ class DisabledWatch:
     async def _refresh(self) -> None:
         self._is_read = await self._host.disabled.refresh(exact=False)
 
-    def _every_s(self) -> float | None:
+    def _poll_interval_s(self) -> float | None:
         hears_of_changes = self._is_read and self._host.state_logs.has_data
         return None if hears_of_changes else POLL_S
 
-    async def _read(self, exact: bool) -> frozenset[str]:
+    async def _read_disabled_seats(self, exact: bool) -> frozenset[str]:
+        """Read the set. With `exact`, the read sees every confirmed write, and not a stale copy."""
         try:
             held = await self._directory.held_seats(fresh=exact)
         except Refused as error:

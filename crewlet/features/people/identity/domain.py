@@ -57,8 +57,8 @@ def _command(kind: str) -> Command[Any]:
     """Build the command of one kind. It writes a record only if the rule finds an effect."""
     args_type, rule = _KINDS[kind]
 
-    def decide(tables: Tables, args: Any, deciding: WriteContext) -> Draft | Unchanged:
-        effects = [] if _is_barred(tables, args) else rule(tables, args, deciding.op_id)
+    def decide(tables: Tables, args: Any, context: WriteContext) -> Draft | Unchanged:
+        effects = [] if _is_barred(tables, args) else rule(tables, args, context.op_id)
         if effects or _ends_adoption(tables, args):
             return Draft(kind=kind, id=getattr(args, "login", "") or "all", scope=SCOPE, body=args)
         return Unchanged(_result(tables, args))

@@ -13,7 +13,7 @@ from crewlet.framework.people import Person
 if TYPE_CHECKING:
     from crewlet.features.people.identity.arguments import HeldSeats
 
-NAMED: Final = 5
+MAX_LISTED: Final = 5
 """The most agents that a warning lists by name."""
 
 
@@ -43,9 +43,9 @@ def _without_approver(handle: str, disabled: Set[str], company: Company) -> Iter
     approvers = {seat.handle: set(company.approvers_of(seat.handle)) for seat in company.agents()}
     left = [agent for agent, people in approvers.items() if handle in people and people <= disabled]
     if left:
-        more = f" and {len(left) - NAMED} more" if len(left) > NAMED else ""
+        more = f" and {len(left) - MAX_LISTED} more" if len(left) > MAX_LISTED else ""
         yield (
-            f"No approver is left for {', '.join(left[:NAMED])}{more}. Only an admin can answer "
-            "those requests, with `crewlet approve` or in the dashboard. For new requests, name "
-            "another person in `approvers` and run `crewlet apply`."
+            f"No approver is left for {', '.join(left[:MAX_LISTED])}{more}. Only an admin can "
+            "answer those requests, with `crewlet approve` or in the dashboard. For new requests, "
+            "name another person in `approvers` and run `crewlet apply`."
         )

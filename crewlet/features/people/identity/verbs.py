@@ -24,7 +24,7 @@ from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Command, Question, Rejected
 from crewlet.storage.statelog.refusals import LogRefusal, WriteRefused
 
-ADOPTED_AT_ONCE: Final = 50
+ADOPT_BATCH_SIZE: Final = 50
 """How many people fit into one record, even with the longest handles and addresses."""
 
 
@@ -43,10 +43,10 @@ async def adopt_seats(access: LogAccess) -> None:
         if not seat.is_agent
     ]
     # Even without people one record is written, because it marks the seats as adopted.
-    for start in range(0, len(people) or 1, ADOPTED_AT_ONCE):
-        end = start + ADOPTED_AT_ONCE
-        some = Adopt(people=tuple(people[start:end]), last=end >= len(people))
-        if (await access.write(domain.ADOPT, some)).outcome in ("unknown", "pending"):
+    for start in range(0, len(people) or 1, ADOPT_BATCH_SIZE):
+        end = start + ADOPT_BATCH_SIZE
+        batch = Adopt(people=tuple(people[start:end]), last=end >= len(people))
+        if (await access.write(domain.ADOPT, batch)).outcome in ("unknown", "pending"):
             raise WriteRefused("behind", "the people of the human seats are not applied yet")
 
 

@@ -41,7 +41,7 @@ async def setup(host: Host) -> Parts:
 
     return Parts(
         hooks=TurnHooks(wrap=(limit_tools,)),
-        briefing=(_told,),
+        briefing=(_withheld_tools_briefing,),
         retire=(first_times.forget,),
     )
 
@@ -66,7 +66,7 @@ class _CopyLimit:
         return GUESTS_TOOLS if self._is_copy else await self._earlier()
 
 
-async def _told(turn: Turn) -> FeatureBriefing:
+async def _withheld_tools_briefing(turn: Turn) -> FeatureBriefing:
     """Tell the model which tools are withheld in this turn, if any."""
     if not (text := withheld_in(state_of(turn))):
         return FeatureBriefing()

@@ -10,7 +10,7 @@ from crewlet.company.sections.tool_settings import PRIVATE
 from crewlet.sources.generic.rule import PREFIX
 from crewlet.sources.registry import contact_kind
 
-_GETS = {"all": "{}", "insiders": "the reading {}", "read": "the reading {}"}
+_PHRASE_FOR_SETTING = {"all": "{}", "insiders": "the reading {}", "read": "the reading {}"}
 """What an outsider's turn gets of a group of tools, for each setting that gives it any."""
 
 
@@ -53,7 +53,8 @@ def closed_by_default(company: Company) -> list[str]:
 def _closed_for(company: Company, seats: Iterable[Seat]) -> list[str]:
     """Name each server and each program's checkout that only a missing key keeps from outsiders.
 
-    Either value of the key ends its line, so that nothing repeats what was decided.
+    Once the company file sets the key to any value, its line is no longer returned, because the
+    operator has decided.
     """
     by_server: dict[str, list[str]] = {}
     programs = []
@@ -97,7 +98,7 @@ def notes(company: Company) -> Iterator[str]:
     """
     for seat in company.agents():
         sources = ", ".join(_sources_of(company, seat))
-        gets = ", ".join(_opened(company, seat))
+        gets = ", ".join(_granted_tools(company, seat))
         closed = ", ".join(f"`{key}`" for key in private_keys(company, seat.handle))
         if sources and (gets or closed):
             more = f"; to give more, set {closed}" if closed else ""
@@ -112,7 +113,9 @@ def _sources_of(company: Company, seat: Seat) -> Iterator[str]:
     """Yield the integrations through which an outsider can wake the seat."""
     events = [route.event for route in company.routes if route.to == seat.handle]
     for name in company.integrations.names():
-        is_routed = any(event.startswith(f"{name}/") or event == _any_of(name) for event in events)
+        is_routed = any(
+            event.startswith(f"{name}/") or event == _wildcard_route(name) for event in events
+        )
         if is_routed or _can_address(company, name, seat):
             yield name
 
@@ -124,15 +127,15 @@ def _can_address(company: Company, source: str, seat: Seat) -> bool:
     return bool(seat.account(contact_kind(source)))
 
 
-def _any_of(source: str) -> str:
+def _wildcard_route(source: str) -> str:
     return f"{source.partition('/')[0]}/*"
 
 
-def _opened(company: Company, seat: Seat) -> Iterator[str]:
+def _granted_tools(company: Company, seat: Seat) -> Iterator[str]:
     """Yield a phrase for each group of tools that an outsider's turn of the seat gets."""
     for names, setting in settings_of(company, seat).values():
-        if setting in _GETS:
-            yield _GETS[setting].format(names)
+        if setting in _PHRASE_FOR_SETTING:
+            yield _PHRASE_FOR_SETTING[setting].format(names)
     for server in seat.tools:
         if server.insiders is not None and "*" not in server.insiders:
             but = " that are not under `insiders`" if server.insiders else ""

@@ -26,8 +26,8 @@ from crewlet.features.people.team.rewrite import NotRewritten
 from crewlet.features.people.team.rules import violations
 from crewlet.framework.feature import Revisions
 
-MOST_CHANGES: Final = 20
-LISTED: Final = 5
+MAX_CHANGES: Final = 20
+MAX_LISTED: Final = 5
 """The most forbidden changes that a refusal names."""
 
 _LEVELS: Final = re.compile(rf"(?:(?:{'|'.join(NESTED)})\[\d+\]\.?)*")
@@ -38,7 +38,7 @@ class Edit(Struct, frozen=True, forbid_unknown_fields=True):
     """`revision` is the one that the caller has read. Give either `changes` or `revert_to`."""
 
     revision: int
-    changes: Annotated[tuple[Change, ...], Meta(max_length=MOST_CHANGES)] = ()
+    changes: Annotated[tuple[Change, ...], Meta(max_length=MAX_CHANGES)] = ()
     revert_to: int | None = None
     dry_run: bool = False
 
@@ -186,10 +186,9 @@ def _refuse_namesakes(old: Company, new: Company) -> None:
 def _refuse(found: Sequence[str]) -> None:
     """Raise Refused if `found` lists any change that may not be made from a browser."""
     if found:
-        more = f"; and {len(found) - LISTED} more" if len(found) > LISTED else ""
-        why = (
-            f"this would change {'; '.join(found[:LISTED])}{more}. A browser may not: {IN_THE_FILE}"
-        )
+        more = f"; and {len(found) - MAX_LISTED} more" if len(found) > MAX_LISTED else ""
+        listed = "; ".join(found[:MAX_LISTED])
+        why = f"this would change {listed}{more}. A browser may not: {IN_THE_FILE}"
         raise Refused("locked", why, exit=3)
 
 

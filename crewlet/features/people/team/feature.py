@@ -28,19 +28,19 @@ class Service:
         self._variables = partial(env_file.variables, host.folder)
         self.editor = Editor(host.revisions, self._variables, partial(_items_left_by, host))
         self.company = host.company
-        self._drawn: tuple[object, Chart] | None = None  # the cache: its key, and the chart
+        self._cached_chart: tuple[object, Chart] | None = None  # the cache: its key, and the chart
 
     async def chart(self) -> Chart:
         """Return the chart. It is cached, so that the file is parsed once for each revision."""
         company = self.company()
         number = self.revisions.number
         key = company.source_text, number, self.editor.file
-        if self._drawn is None or self._drawn[0] != key:
+        if self._cached_chart is None or self._cached_chart[0] != key:
             # If the node has no company file to write to, the user must download an edited text.
             saved: Final = "download" if key[2] is None else "file"
             env = self._variables()
-            self._drawn = key, await asyncio.to_thread(chart_of, company, number, saved, env)
-        return self._drawn[1]
+            self._cached_chart = key, await asyncio.to_thread(chart_of, company, number, saved, env)
+        return self._cached_chart[1]
 
 
 async def _items_left_by(host: Host, handle: str) -> str:

@@ -50,15 +50,15 @@ def rewritten(text: str, wanted: Data) -> str:
     # which the block would swallow. The second try uses quotes, which always work.
     for blocks in (True, False):
         with suppress(yaml.YAMLError, FileRefused, NotRewritten):
-            edited = _Pass(text, blocks=blocks).result(wanted)
+            edited = _Editor(text, blocks=blocks).result(wanted)
             if "*" in edited:
-                edited = _Pass(edited, blocks=blocks).aliases_written_out(wanted)
+                edited = _Editor(edited, blocks=blocks).aliases_written_out(wanted)
             if data_of(edited) == wanted:
                 return edited
     raise NotRewritten
 
 
-class _Pass:
+class _Editor:
     """Collects edits of one text, and applies them at once.
 
     An edit is a start, an end, and the new text for that range. `blocks` allows long strings to be
@@ -83,7 +83,7 @@ class _Pass:
         """Return the text with each value that differs from `wanted` edited."""
         self._change(self._root, wanted, None, 0, flow=False)
         self._write_new_items()
-        return self._joined()
+        return self._apply_edits()
 
     def aliases_written_out(self, wanted: Data) -> str:
         """Return the text with each alias that no longer reads as wanted replaced by its value."""
@@ -99,14 +99,14 @@ class _Pass:
                     visit(member, wanted_member, span.flow)
 
         visit(self._root, wanted, False)
-        return self._joined()
+        return self._apply_edits()
 
     def _edit(self, start: int, end: int, new: str = "") -> int:
         """Add an edit, and return its index. Without `new`, it deletes the range."""
         self._edits.append((start, end, new))
         return len(self._edits) - 1
 
-    def _joined(self) -> str:
+    def _apply_edits(self) -> str:
         """Return the text with all edits applied."""
         parts = []
         done = 0
@@ -183,17 +183,17 @@ class _Pass:
         self._edit(
             header_line_end,
             span.end,
-            self._below(writing.indented(lines, indent)) if as_block else "",
+            self._as_next_lines(writing.indented(lines, indent)) if as_block else "",
         )
 
-    def _below(self, lines: Sequence[str]) -> str:
+    def _as_next_lines(self, lines: Sequence[str]) -> str:
         """Return the lines as a text to insert at the end of a line."""
         return "".join(self._break + line for line in lines)
 
     def _add_lines(self, after: int, lines: Sequence[str]) -> int:
         """Insert lines below the line of the position `after`, and return the edit's index."""
         at = line_end(self._text, after)
-        return self._edit(at, at, self._below(lines))
+        return self._edit(at, at, self._as_next_lines(lines))
 
     # -- block style ----------------------------------------------------------------------
 
@@ -248,7 +248,7 @@ class _Pass:
 
         `following` is the start of the next member, or None if there is none or it is removed too.
         """
-        self._remember(start, value)
+        self._remember_removed(start, value)
         first = line_start(self._text, start)
         last = line_end(self._text, value.end)
         if first and not self._text[first:start].strip():
@@ -258,16 +258,16 @@ class _Pass:
         else:
             self._edit(start, last)
 
-    def _remember(self, start: int, value: Span) -> None:
+    def _remember_removed(self, start: int, value: Span) -> None:
         """Note where a removed list item was.
 
-        If it is added elsewhere, `_moved` reuses its text.
+        If it is added elsewhere, `_lines_of_moved_item` reuses its text.
         """
         if self._text[start] == "-":
             self._removed[_key(value.data)] = start, value
         elif value.kind == "items" and not value.flow:
             for dash, item in zip(self._dashes(value), value.values, strict=True):
-                self._remember(dash, item)
+                self._remember_removed(dash, item)
 
     def _write_new_items(self) -> None:
         """Fill in the edits that were reserved for new list items.
@@ -275,15 +275,15 @@ class _Pass:
         This runs last, when all removals are known, so that a moved item keeps its text.
         """
         for edit, data, column, spaced in self._new_items:
-            lines = self._moved(data) or writing.item_lines(data, blocks=self._blocks)
+            lines = self._lines_of_moved_item(data) or writing.item_lines(data, blocks=self._blocks)
             at = self._edits[edit][0]
             self._edits[edit] = (
                 at,
                 at,
-                self._below(([""] if spaced else []) + writing.indented(lines, column)),
+                self._as_next_lines(([""] if spaced else []) + writing.indented(lines, column)),
             )
 
-    def _moved(self, data: Data) -> list[str]:
+    def _lines_of_moved_item(self, data: Data) -> list[str]:
         """Return the lines of an equal item that was removed elsewhere, or [] if there is none.
 
         The comments above that item move with it: they are returned too, and deleted in the old

@@ -57,15 +57,15 @@ def values_of(level: Level) -> dict[str, Data]:
     A mapping is split into its keys only if some of them are editable. Any other is one value.
     """
 
-    def opened(key: str, value: Data) -> Iterator[tuple[str, Data]]:
+    def flatten(key: str, value: Data) -> Iterator[tuple[str, Data]]:
         has_editable = any(one.startswith(f"{key}.") for one in EDITABLE[level.kind])
         if (has_editable or key == "tools") and isinstance(value, dict | None):
             for name, one in (value or {}).items():
-                yield from opened(f"{key}.{name}", one)
+                yield from flatten(f"{key}.{name}", one)
         else:
             yield key, value
 
-    own = (opened(key, one) for key, one in level.data.items() if key not in NESTED)
+    own = (flatten(key, one) for key, one in level.data.items() if key not in NESTED)
     return dict(chain.from_iterable(own))
 
 
@@ -94,7 +94,9 @@ def violations(old: Company, new: Company, env: Variables = os.environ) -> list[
     if not old_matches or new_roles.keys() != {s.handle for s in new.seats}:
         return ["the roles of the file could not be matched to the seats"]
     found = list(
-        _changed("the company", _locked(Level("company", before)), Level("company", after))
+        _changed_locked_keys(
+            "the company", _locked_values(Level("company", before)), Level("company", after)
+        )
     )
     found += _new_unit_settings(before, after, env)
     sandboxes = {_sandbox(old, seat) for seat in old.agents()}
@@ -103,12 +105,14 @@ def violations(old: Company, new: Company, env: Variables = os.environ) -> list[
             # A new role may state only two locked keys: its `kind`, and a colleague's `workspace`.
             kind = {"kind": seat.kind} if "kind" in new_roles[seat.handle].data else {}
             shared = _shared_workspace(new, new_roles[seat.handle], old_roles.values())
-            found += _changed(seat.handle, kind | shared, new_roles[seat.handle])
+            found += _changed_locked_keys(seat.handle, kind | shared, new_roles[seat.handle])
             found += _less_confined(new, seat, sandboxes)
         else:
-            found += _changed(seat.handle, _locked(old_roles[seat.handle]), new_roles[seat.handle])
-            found += _moved(old_roles[seat.handle], new_roles[seat.handle])
-            found += _effects(old, earlier, new, seat)
+            found += _changed_locked_keys(
+                seat.handle, _locked_values(old_roles[seat.handle]), new_roles[seat.handle]
+            )
+            found += _changed_inheritance(old_roles[seat.handle], new_roles[seat.handle])
+            found += _forbidden_effects(old, earlier, new, seat)
     return found
 
 
@@ -133,15 +137,15 @@ def _shared_workspace(company: Company, hired: Level, roles: Iterable[Level]) ->
     return {"workspace": stated} if is_shared else {}
 
 
-def _locked(level: Level) -> dict[str, Data]:
+def _locked_values(level: Level) -> dict[str, Data]:
     """Return the level's values that the dashboard may not change, by dotted key."""
     values = values_of(level).items()
     return {key: one for key, one in values if not is_editable(level.kind, key, one)}
 
 
-def _changed(who: str, before: dict[str, Data], level: Level) -> Iterator[str]:
+def _changed_locked_keys(who: str, before: dict[str, Data], level: Level) -> Iterator[str]:
     """Describe each locked key of `level` that differs from the locked values `before`."""
-    after = _locked(level)
+    after = _locked_values(level)
     for key in sorted(before.keys() | after.keys()):
         if before.get(key, ...) != after.get(key, ...):
             refers = has_references([before.get(key), after.get(key)])
@@ -153,7 +157,7 @@ def _settings(units: tuple[Level, ...], *, without: tuple[str, ...] = ()) -> str
 
     The keys in `without`, and units with no other locked key, are left out.
     """
-    locked = (_locked(one) for one in units if one.kind == "unit")
+    locked = (_locked_values(one) for one in units if one.kind == "unit")
     kept = ({key: one[key] for key in one.keys() - without} for one in locked)
     return json.dumps([one for one in kept if one], sort_keys=True)
 
@@ -168,14 +172,14 @@ def _new_unit_settings(
     """
 
     def units(data: dict[str, Data]) -> list[tuple[Level, str]]:
-        found = (one for one in levels_of(data, env) if one.kind == "unit" and _locked(one))
+        found = (one for one in levels_of(data, env) if one.kind == "unit" and _locked_values(one))
         return [(one, _settings((*one.outer, one))) for one in found]
 
     known = Counter(settings for _, settings in units(before))
     for unit, settings in units(after):
         known[settings] -= 1
         if known[settings] < 0:
-            keys = ", ".join(f"`{key}`" for key in _locked(unit))
+            keys = ", ".join(f"`{key}`" for key in _locked_values(unit))
             yield f"{keys} of the unit {unit.data['name']}"
     paths = {one.path for one in levels_of(after, env) if one.kind == "unit"}
     for unit, settings in units(before):
@@ -183,15 +187,15 @@ def _new_unit_settings(
             yield f"the settings of the unit {unit.data['name']}"
 
 
-def _moved(was: Level, now: Level) -> Iterator[str]:
+def _changed_inheritance(was: Level, now: Level) -> Iterator[str]:
     """Describe the locked values that a role inherits, if they differ in its new place."""
     if _settings(was.outer, without=_NOT_INHERITED) != _settings(now.outer, without=_NOT_INHERITED):
         units = (one for one in (*was.outer, *now.outer) if one.kind == "unit")
-        keys = sorted({key for one in units for key in _locked(one)} - set(_NOT_INHERITED))
+        keys = sorted({key for one in units for key in _locked_values(one)} - set(_NOT_INHERITED))
         yield f"what {now.handle} inherits from its unit ({', '.join(keys)})"
 
 
-def _effects(old: Company, was: Seat, new: Company, now: Seat) -> Iterator[str]:
+def _forbidden_effects(old: Company, was: Seat, new: Company, now: Seat) -> Iterator[str]:
     """Describe the forbidden effects that editable keys have had on a seat.
 
     A key below `handler` can replace one kind of handler by another. A change of a seat's manager

@@ -20,7 +20,7 @@ from crewlet.company.sections.budget import Budget, Limit, Period
 from crewlet.events.phases import Round, summed_by_model
 from crewlet.features.spending.budgets.windows import TOTAL, Window
 
-KEPT: Final = timedelta(days=1)
+KEEP_ENDED_FOR: Final = timedelta(days=1)
 """How long an ended window and a lapsed reservation stay, for late corrections and slow clocks."""
 
 
@@ -156,7 +156,7 @@ class Account(Struct):
             reservation, amount=Amount(), unfinished=None
         )
 
-    def keep_round(self, reservation_id: str, phase_id: str, made: Round) -> None:
+    def keep_round(self, reservation_id: str, phase_id: str, request: Round) -> None:
         """Keep a settled request until its phase has ended, so that a crash cannot lose it."""
         if (
             (reservation := self.reservations.get(reservation_id))
@@ -164,7 +164,7 @@ class Account(Struct):
             and reservation.spender
         ):
             known = self.unpublished.get(phase_id)
-            rounds = summed_by_model([*(known.rounds if known else ()), made])
+            rounds = summed_by_model([*(known.rounds if known else ()), request])
             self.unpublished[phase_id] = UnpublishedPhase(
                 reservation.spender, reservation.expires, rounds
             )
@@ -184,11 +184,13 @@ class Account(Struct):
     def prune(self, now: datetime) -> None:
         """Fold old lapsed reservations into the totals and drop old windows."""
         for reservation_id, reservation in list(self.reservations.items()):
-            if reservation.expires + KEPT <= now and reservation.unfinished is None:
+            if reservation.expires + KEEP_ENDED_FOR <= now and reservation.unfinished is None:
                 del self.reservations[reservation_id]
                 for total in self._totals_of(reservation):
                     total.lapsed += reservation.amount
-        self.totals = {label: one for label, one in self.totals.items() if one.ends + KEPT > now}
+        self.totals = {
+            label: one for label, one in self.totals.items() if one.ends + KEEP_ENDED_FOR > now
+        }
 
     def _totals_of(self, reservation: AccountReservation) -> list[Total]:
         return [self.totals.setdefault(one.label, Total(one.ends)) for one in reservation.windows]

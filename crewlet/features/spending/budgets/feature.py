@@ -60,8 +60,8 @@ class BudgetRow(Struct, frozen=True, kw_only=True):
 
 
 @VERBS.add("budget.ls", OfAnySeat, route="GET /budgets", about="Budgets", row=BudgetRow)
-async def list_budgets(of: tuple[Host, Budgets], args: OfAnySeat, caller: Caller) -> Rows:
-    host, budgets = of
+async def list_budgets(context: tuple[Host, Budgets], args: OfAnySeat, caller: Caller) -> Rows:
+    host, budgets = context
     seat = agent_of(host.company(), args.handle) if args.handle else None
     for budget in host.company().budgets:
         if seat is None or budget.covers(seat.handle, seat.unit_path):

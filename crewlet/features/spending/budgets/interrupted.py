@@ -81,14 +81,14 @@ class InterruptedSpending:
     async def book(self, budget: Budget, account: Account) -> bool:
         """Book what dead nodes have left in an account. False if there is nothing."""
         reservations = [
-            id for id, one in account.reservations.items() if await self._is_killed(id, one)
+            id for id, one in account.reservations.items() if await self._is_abandoned(id, one)
         ]
-        phases = [id for id, one in account.unpublished.items() if self._is_lost(id, one)]
+        phases = [id for id, one in account.unpublished.items() if self._is_orphaned(id, one)]
         if not reservations and not phases:
             return False
         to_publish: list[tuple[Spender, Sequence[Round]]] = []
 
-        def take(account: Account) -> bool:
+        def charge_abandoned(account: Account) -> bool:
             """Change the account. After a conflict this runs again, so it starts afresh."""
             to_publish.clear()
             for id in reservations:
@@ -97,7 +97,9 @@ class InterruptedSpending:
                     and reservation.unfinished
                     and reservation.spender
                 ):
-                    estimate = reservation.unfinished.after(self._ran_s(reservation.spender))
+                    estimate = reservation.unfinished.after(
+                        self._estimated_runtime_s(reservation.spender)
+                    )
                     account.lapse(id, estimate)
                     if reservation.publishes:
                         to_publish.append((reservation.spender, [estimate]))
@@ -108,12 +110,12 @@ class InterruptedSpending:
             return True
 
         # The write comes first, so that of two nodes only one publishes.
-        await self._accounts.change(budget, take)
+        await self._accounts.change(budget, charge_abandoned)
         for spender, rounds in to_publish:
             self._queue.record_soon(_event(spender, rounds))
         return True
 
-    async def _is_killed(self, id: str, reservation: AccountReservation) -> bool:
+    async def _is_abandoned(self, id: str, reservation: AccountReservation) -> bool:
         """Whether the reservation has expired, or the process that made it has died."""
         spender = reservation.spender
         if reservation.unfinished is None or spender is None or id in self.reservations:
@@ -128,7 +130,7 @@ class InterruptedSpending:
         except BrokerError:
             return False
 
-    def _is_lost(self, id: str, phase: UnpublishedPhase) -> bool:
+    def _is_orphaned(self, id: str, phase: UnpublishedPhase) -> bool:
         """Whether no process will publish this phase any more.
 
         It is not enough that its node has lost the lease. That node may only be cut off, and still
@@ -143,7 +145,7 @@ class InterruptedSpending:
         is_here = bool(spender.node) and spender.node == self._fleet.node
         return is_here and spender.process != self._process
 
-    def _ran_s(self, spender: Spender) -> float:
+    def _estimated_runtime_s(self, spender: Spender) -> float:
         """Estimate how long the request ran before its node died.
 
         The estimate does not depend on the present time, so that all accounts get the same.

@@ -11,11 +11,11 @@ from crewlet.features.spending.budgets.refusals import number
 from crewlet.features.spending.budgets.reservations import Budgets
 from crewlet.framework.feature import Host
 
-TICK_S: Final = 30.0
-PAUSE_S: Final = 1.0
+REPORT_EVERY_S: Final = 30.0
+MIN_REPORT_GAP_S: Final = 1.0
 """The least time between two reports, however many seats are turned away."""
 
-MOST: Final = 200
+MAX_REPORTED_BUDGETS: Final = 200
 """The most budgets in one event, taken in the order of the file. Each costs a read."""
 
 
@@ -24,7 +24,10 @@ class Meters:
         self._host = host
         self._budgets = budgets
         self.chore = Chore(
-            "budget-meters", self._report_and_pause, TICK_S - PAUSE_S, first_s=TICK_S - PAUSE_S
+            "budget-meters",
+            self._report_and_pause,
+            REPORT_EVERY_S - MIN_REPORT_GAP_S,
+            first_s=REPORT_EVERY_S - MIN_REPORT_GAP_S,
         )
 
     def on_event(self, topic: str, event: Event) -> None:
@@ -33,10 +36,12 @@ class Meters:
 
     async def _report_and_pause(self) -> None:
         await self._report()
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(MIN_REPORT_GAP_S)
 
     async def _report(self) -> None:
-        if usages := await self._budgets.usages(self._host.company().budgets[:MOST]):
+        if usages := await self._budgets.usages(
+            self._host.company().budgets[:MAX_REPORTED_BUDGETS]
+        ):
             full = sum(not usage.unspent for usage in usages)
             summary = f"{full} of {len(usages)} limits are used up"
             body = BudgetMeters(meters=tuple(map(_meter, usages)), summary=summary)

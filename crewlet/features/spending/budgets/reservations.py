@@ -49,13 +49,13 @@ from crewlet.features.spending.budgets.store import AccountStore
 from crewlet.features.spending.budgets.windows import TOTAL, Window, windows_at
 from crewlet.turns.contract.turn import Turn
 
-WAIT_S: Final = 30.0
+MAX_WAIT_S: Final = 30.0
 """How long a turn waits for other reservations. Then its seat is held, which frees its slot."""
 
 FIRST_PAUSE_S: Final = 0.05
 LONGEST_PAUSE_S: Final = 2.0
 
-STORE_S: Final = 10.0
+STORE_TIMEOUT_S: Final = 10.0
 """How long a turn waits for the store."""
 
 GRACE: Final = timedelta(seconds=60)
@@ -77,7 +77,7 @@ class Remaining(Struct, frozen=True):
 type ReadItem = Callable[[], Awaitable[tuple[ItemBudget, ...]]]
 
 
-class _OfItem(Struct):
+class _ItemBudgets(Struct):
     """The budgets of a turn's item as last read, and the function that reads them again."""
 
     budgets: tuple[ItemBudget, ...]
@@ -100,7 +100,7 @@ class Budgets:
         self._queue = queue
         self._clock = clock
         self._corrections = Tasks()
-        self._items: dict[str, _OfItem] = {}
+        self._items: dict[str, _ItemBudgets] = {}
         self._interrupted = InterruptedSpending(self._accounts, queue, clock, fleet or Membership())
 
     @contextmanager
@@ -109,7 +109,7 @@ class Budgets:
 
         `found` has them as they are now. `read` reads them again before each call.
         """
-        self._items[turn.turn_id] = _OfItem(found, read)
+        self._items[turn.turn_id] = _ItemBudgets(found, read)
         try:
             yield
         finally:
@@ -120,7 +120,7 @@ class Budgets:
 
     def counts_money(self, turn: Turn | None) -> bool:
         """Whether a limit in USD covers the turn or, if `turn` is None, the company."""
-        budgets = self._of_company() if turn is None else self._budgets_of(turn)
+        budgets = self._company_budgets() if turn is None else self._budgets_of(turn)
         return any(limit.measure == "USD" for one in budgets for limit in one.limits)
 
     def on_event(self, topic: str, event: Event) -> None:
@@ -137,7 +137,7 @@ class Budgets:
 
         if (phase := self._interrupted.phases.pop(id, None)) is not None:
             for budget in phase[1]:  # the budgets whose accounts have the copies
-                self._corrections.start(self._write(budget, forget))
+                self._corrections.start(self._write_with_retries(budget, forget))
 
     async def admit(self, turn: Turn) -> None:
         """Raise BudgetExhausted if nothing is left, for a handler that reserves nothing."""
@@ -163,12 +163,12 @@ class Budgets:
         spending: it may be granted less than it asks for. So may one whose `quote` has a `least`.
         """
         wanted = amount_of(tokens, usd or 0.0)
-        give_up = self._clock.monotonic() + self._patience_s(turn)
+        give_up_at = self._clock.monotonic() + self._max_wait_s(turn)
         waits = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S).waits()
         while budgets := await self._current_budgets(turn):  # they may change during the wait
             # `least` is the smallest grant with which this call can be made. `ordinary` is what a
             # usual call needs: if even that exceeds a limit, the budget is set up wrongly.
-            least = _least(wanted, budgets) if at_most else wanted
+            least = _smallest_grant(wanted, budgets) if at_most else wanted
             least = (quote and quote.least) or least
             ordinary = (quote and quote.ordinary) or least
             of_program = self._has_program(turn.seat.handle)
@@ -179,17 +179,17 @@ class Budgets:
                 usages = await self.usages(budgets)
                 self._refuse_if_full(turn, usages, least)
                 amount = _granted(wanted, usages)
-                tight = next((usage for usage in usages if not fits(usage, least)), None)
+                blocking = next((usage for usage in usages if not fits(usage, least)), None)
                 try_reserve = partial(
                     self._reserve_in_all, turn, self._deadline_of(turn), budgets, amount, quote
                 )
-                if tight is None and (made := await try_reserve()):
-                    return made
-                refusal = refusals.reserved(tight or usages[0])
+                if blocking is None and (reservation := await try_reserve()):
+                    return reservation
+                refusal = refusals.reserved(blocking or usages[0])
                 refusal.is_over = partial(self._is_decided, budgets, least)
             except (StoreUnavailable, TimeoutError) as error:
                 refusal = refusals.unknown(error)
-            if self._clock.monotonic() + (pause_s := next(waits)) >= give_up:
+            if self._clock.monotonic() + (pause_s := next(waits)) >= give_up_at:
                 raise refusal
             await asyncio.sleep(pause_s)
             turn.checkpoint()
@@ -208,13 +208,13 @@ class Budgets:
 
         Raises BudgetExhausted. The call must end in `within_s` seconds."""
         wanted = amount_of(tokens, usd or 0.0)
-        if not (budgets := self._of_company()):
+        if not (budgets := self._company_budgets()):
             return Reservation("", wanted)
         refusals.check_setup(budgets, wanted, usd is not None, model)
         deadline = self._clock.now() + timedelta(seconds=within_s)
         try:
-            if made := await self._reserve_in_all(None, deadline, budgets, wanted, quote):
-                return made
+            if reservation := await self._reserve_in_all(None, deadline, budgets, wanted, quote):
+                return reservation
             usages = await self.usages(budgets)
         except (StoreUnavailable, TimeoutError) as error:
             raise refusals.unknown(error) from error
@@ -236,7 +236,9 @@ class Budgets:
         for measure in sorted(measures):
             if (excess := cost.of(measure) - reservation.amount.of(measure)) > 0:
                 log.warning("call_cost_more_than_reserved", by=refusals.shown(excess, measure))
-        await asyncio.wait([self._correct(reservation, cost, made)], timeout=STORE_S)
+        await asyncio.wait(
+            [self._settle_in_background(reservation, cost, made)], timeout=STORE_TIMEOUT_S
+        )
 
     async def charge(self, turn: Turn, *, tokens: int, usd: float) -> None:
         """Book spending that was not reserved, even if it exceeds a limit.
@@ -250,7 +252,7 @@ class Budgets:
             for one in self._budgets_of(turn)
         ]
         if tasks:
-            await asyncio.wait(tasks, timeout=STORE_S)
+            await asyncio.wait(tasks, timeout=STORE_TIMEOUT_S)
 
     async def _charge(self, budget: Budget, reservation: AccountReservation) -> None:
         """Reserve and then settle. Unlike a plain addition, both steps are safe to repeat."""
@@ -264,8 +266,8 @@ class Budgets:
             account.reservations[reservation_id] = reservation
             return True
 
-        await self._write(budget, add)
-        await self._write(
+        await self._write_with_retries(budget, add)
+        await self._write_with_retries(
             budget, lambda account: account.settle(reservation_id, reservation.amount)
         )
 
@@ -301,7 +303,7 @@ class Budgets:
         """Return the turn's budgets, after reading those of its item again."""
         if (item := self._items.get(turn.turn_id)) is not None:
             with suppress(CrewletError, TimeoutError):  # then the last reading is used
-                async with asyncio.timeout(STORE_S):
+                async with asyncio.timeout(STORE_TIMEOUT_S):
                     item.budgets = await item.read()
         return self._budgets_of(turn)
 
@@ -313,7 +315,7 @@ class Budgets:
                     one, partial(Account.count_at_least, recorded=one.recorded)
                 )
 
-    def _of_company(self) -> tuple[Budget, ...]:
+    def _company_budgets(self) -> tuple[Budget, ...]:
         return tuple(one for one in self._company().budgets if one.kind == "company")
 
     def _budgets_of(self, turn: Turn) -> tuple[Budget, ...]:
@@ -325,7 +327,7 @@ class Budgets:
         company = self._company()
         seat = company.seat(turn.seat.handle)
         if seat is None:  # removed by a revision during its turn
-            return self._of_company()
+            return self._company_budgets()
         return tuple(
             one for one in reversed(company.budgets) if one.covers(seat.handle, seat.unit_path)
         )
@@ -335,14 +337,14 @@ class Budgets:
         handler = seat and self._company().handler_of(seat)
         return bool(handler and handler.program)
 
-    def _patience_s(self, turn: Turn) -> float:
+    def _max_wait_s(self, turn: Turn) -> float:
         """Return how long the turn may wait for other reservations to end.
 
         That is at most a quarter of its remaining time, because a timeout would cost it an attempt.
         """
         if (deadline := self._deadline_of(turn)) is None:
-            return WAIT_S
-        return min(WAIT_S, (deadline - self._clock.now()).total_seconds() / 4)
+            return MAX_WAIT_S
+        return min(MAX_WAIT_S, (deadline - self._clock.now()).total_seconds() / 4)
 
     def _deadline_of(self, turn: Turn) -> datetime | None:
         """Return when the turn will have ended at the latest, or None if that is not known.
@@ -388,7 +390,7 @@ class Budgets:
         is_refused = False
         self._interrupted.reservations.add(reservation_id)
         try:
-            async with asyncio.timeout(STORE_S):
+            async with asyncio.timeout(STORE_TIMEOUT_S):
                 for budget in budgets:
                     touched.append(budget)
                     if not await self._accounts.change(budget, partial(add, budget)):
@@ -400,9 +402,9 @@ class Budgets:
         finally:
             if not confirmed:
                 unwanted = Reservation(reservation_id, amount, tuple(touched))
-                self._correct(unwanted, Amount(), may_arrive=not is_refused)
+                self._settle_in_background(unwanted, Amount(), may_arrive=not is_refused)
 
-    def _correct(
+    def _settle_in_background(
         self,
         reservation: Reservation,
         cost: Amount,
@@ -427,16 +429,18 @@ class Budgets:
                 account.keep_round(reservation.id, reservation.phase_id, made)
             return account.settle(reservation.id, cost) or may_arrive
 
-        async def everywhere() -> None:
-            await asyncio.gather(*(self._write(one, settle) for one in reservation.budgets))
+        async def settle_in_all() -> None:
+            await asyncio.gather(
+                *(self._write_with_retries(one, settle) for one in reservation.budgets)
+            )
             self._interrupted.reservations.discard(reservation.id)
 
-        return self._corrections.start(everywhere())
+        return self._corrections.start(settle_in_all())
 
-    async def _write(self, budget: Budget, edit: Callable[[Account], bool]) -> None:
+    async def _write_with_retries(self, budget: Budget, edit: Callable[[Account], bool]) -> None:
         """Edit an account, and keep trying for as long as the store is unavailable."""
         has_warned = False
-        for pause_s in Backoff(FIRST_PAUSE_S, STORE_S).waits():
+        for pause_s in Backoff(FIRST_PAUSE_S, STORE_TIMEOUT_S).waits():
             try:
                 await self._accounts.change(budget, edit)
                 return
@@ -505,7 +509,7 @@ def _granted(wanted: Amount, usages: Sequence[Usage]) -> Amount:
     return Amount(part("tokens"), part("USD"))
 
 
-def _least(wanted: Amount, budgets: Sequence[Budget]) -> Amount:
+def _smallest_grant(wanted: Amount, budgets: Sequence[Budget]) -> Amount:
     """Return the smallest grant for an `at_most` call: a tenth of its request, rounded up.
 
     A request above a limit counts as that limit.

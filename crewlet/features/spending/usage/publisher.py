@@ -27,7 +27,7 @@ from crewlet.storage.event_store.schema import DAY
 from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.statelog.derived import MAX_RECORD_BYTES, DerivedLog
 
-OPEN_DAYS: Final = 3
+CACHED_DAYS: Final = 3
 """The counts of this many days stay in memory, so that only new events are read."""
 
 PURGED_AFTER: Final = timedelta(days=KEEP_DAYS + 2)
@@ -38,7 +38,7 @@ The two extra days allow for time zones. Readers go by the date in a record, not
 
 
 @dataclass
-class _Seat:
+class _SeatState:
     """The count of one seat and day. `seq` and `body` are those of its last record in the log."""
 
     count: SeatCount
@@ -49,11 +49,11 @@ class _Seat:
 
 
 @dataclass
-class _Day:
+class _DayState:
     """The counts of one day so far. `cursors` has the last row that was counted in each file."""
 
     cursors: dict[int, Cursor] = field(default_factory=dict)
-    seats: dict[str, _Seat] = field(default_factory=dict)
+    seats: dict[str, _SeatState] = field(default_factory=dict)
 
 
 class UsagePublisher:
@@ -66,7 +66,7 @@ class UsagePublisher:
         self._zone = zone
         self._subject = log.subject(node_id, PROGRESS)
         self._lock = asyncio.Lock()
-        self._days: dict[date, _Day] = {}
+        self._days: dict[date, _DayState] = {}
         self._progress: bytes | None = None
         """The `Progress` record that `_days` matches. None while a publication is unfinished."""
         self._written = -1  # the event store's count of written events at the last publication
@@ -107,7 +107,7 @@ class UsagePublisher:
         calendar = Calendar(self._zone(), published.starts)
         for day in sorted({day for file in changed for day in calendar.days_in(file)}):
             await self._publish_day(day, calendar, heads)
-            for old in sorted(self._days)[:-OPEN_DAYS]:
+            for old in sorted(self._days)[:-CACHED_DAYS]:
                 del self._days[old]
         oldest = (min(heads) - 2) * DAY
         starts = {day: start for day, start in calendar.starts.items() if start >= oldest}
@@ -139,7 +139,7 @@ class UsagePublisher:
         Return False if a file was replaced since it was last read. The day must then be counted
         anew.
         """
-        counted = self._days.setdefault(day, _Day())
+        counted = self._days.setdefault(day, _DayState())
         for file in files:
             if file not in counted.cursors:
                 counted.cursors[file] = await self._published_under_another_id(file)
@@ -150,7 +150,7 @@ class UsagePublisher:
                     return False
                 for event in page.events:
                     if event.seat not in counted.seats:
-                        counted.seats[event.seat] = await self._seat(day, event.seat)
+                        counted.seats[event.seat] = await self._load_seat(day, event.seat)
                     counted.seats[event.seat].count.add(event)
                     counted.seats[event.seat].changed = True
                 counted.cursors[file] = page.cursor
@@ -169,12 +169,12 @@ class UsagePublisher:
                     last = cursor
         return last
 
-    async def _seat(self, day: date, seat: str) -> _Seat:
+    async def _load_seat(self, day: date, seat: str) -> _SeatState:
         """Begin the count of a seat's day, given the record that the log already has for it."""
         subject = self._log.subject(self._node_id, day.isoformat(), seat)
         entry = await self._log.get(subject)
         count = SeatCount(day, seat, _decoded(entry, SeatDay[Entries]))
-        return _Seat(count, subject, *((0, b"") if entry is None else (entry.seq, entry.body)))
+        return _SeatState(count, subject, *((0, b"") if entry is None else (entry.seq, entry.body)))
 
 
 def _decoded[T](entry: LogEntry | None, kind: type[T]) -> T | None:

@@ -22,13 +22,13 @@ from crewlet.framework.operation import agent_of
 from crewlet.storage.statelog.derived import DerivedCopy, DerivedLog
 from crewlet.storage.statelog.refusals import BadParams
 
-FIRST_S: Final = 5.0
-EVERY_S: Final = 60.0
-"""How often the node publishes its usage. The first time is after FIRST_S."""
-OWN_S: Final = 2.0
+FIRST_PUBLISH_S: Final = 5.0
+PUBLISH_EVERY_S: Final = 60.0
+"""How often the node publishes its usage. The first time is after FIRST_PUBLISH_S."""
+PUBLISH_WAIT_S: Final = 2.0
 """How long a read and a stop wait for the node to publish its own changes."""
 
-READ_S: Final = 5.0
+CATCH_UP_WAIT_S: Final = 5.0
 """How long a read waits for the copy to catch up with the log."""
 
 
@@ -49,12 +49,15 @@ class Usage:
         self._copy = DerivedCopy(log, self._table)
         self._publishing = Tasks()
         self.chore = Chore(
-            "usage", partial(self._publish_within, EVERY_S), EVERY_S, first_s=FIRST_S
+            "usage",
+            partial(self._publish_within, PUBLISH_EVERY_S),
+            PUBLISH_EVERY_S,
+            first_s=FIRST_PUBLISH_S,
         )
 
     async def stop(self) -> None:
         await self._copy.stop()
-        await self._publish_within(OWN_S)
+        await self._publish_within(PUBLISH_WAIT_S)
         await self._publishing.stop()
 
     async def report(self, args: UsageArgs) -> UsageReport:
@@ -73,8 +76,8 @@ class Usage:
         if since > until:
             raise BadParams(f"the first day, {since}, is after the last, {until}")
         self._copy.start(self._host.chores)
-        await self._publish_within(OWN_S)
-        current = await self._copy.catch_up(READ_S)
+        await self._publish_within(PUBLISH_WAIT_S)
+        current = await self._copy.catch_up(CATCH_UP_WAIT_S)
         # A removed seat may still have usage. Without any, `agent_of` refuses an unknown handle.
         if args.seat and not self._table.has_seat(args.seat):
             agent_of(company, args.seat)

@@ -56,10 +56,10 @@ from crewlet.storage.history.arguments import EventsArgs, SpendArgs
 from crewlet.storage.history.wire import NO_BODY
 from crewlet.turns.runs.publication import MERGE
 
-PART_S: Final = 10.0
+PART_TIMEOUT_S: Final = 10.0
 """How long the reading of one part of the report may take."""
 
-QUESTIONS_S: Final = 1.0
+QUESTIONS_TIMEOUT_S: Final = 1.0
 """The time limit of `questions_on_items`."""
 BACKUP_EVERY: Final = timedelta(days=7)
 MAX_EVENTS: Final = 5000
@@ -71,9 +71,9 @@ _QUESTIONS: Final = ("question", "asked")
 _ITEM_ORDER: Final = {"asked": 1, "review": 2, "assigned": 3, "unassigned": 4, "stalled": 5}
 """The order of items in `needs_you`, after requests and alarms. Scripts rely on it in `todo`."""
 
-_FOR_ITEMS: Final = ("blocked", "parts")
+_WAITS_FOR_ITEMS: Final = ("blocked", "parts")
 """The codes of an item that waits for other items."""
-_PASSING: Final = ("ask", "run", "check", "unread", "forge")
+_ENDS_BY_ITSELF: Final = ("ask", "run", "check", "unread", "forge")
 """The codes of waits that end without a person."""
 
 
@@ -100,8 +100,8 @@ class Reader:
         )
 
     @property
-    def _recent(self) -> datetime:
-        """The time from which notices are shown. They need one, because no answer removes them.
+    def _notices_since(self) -> datetime:
+        """The time from which rows that only inform are shown. No answer ever removes those.
 
         It is the start of the report's period, or a day ago if that is earlier.
         """
@@ -113,25 +113,31 @@ class Reader:
         With `person`, it lists the items that wait for that human seat, and otherwise those of all
         humans. Without `history`, it has only the present state, and nothing on the past period.
         """
-        past = {"done": self._done, "cost": self._cost, "backup": self._backup}
-        past |= {"crashes": self._crashes, "merges": self._merges, "schedules": self._skipped}
-        past |= {"revision": self._undone, "answers": self._scheduled}
-        parts = (self._part(name, read()) for name, read in past.items() if history)
-        await asyncio.gather(self._present(person), *parts)
+        past = {"done": self._read_closed_items, "cost": self._cost, "backup": self._backup}
+        past |= {
+            "crashes": self._crashes,
+            "merges": self._merges,
+            "schedules": self._read_skipped_fires,
+        }
+        past |= {"revision": self._read_undone_revision, "answers": self._read_schedule_answers}
+        parts = (self._read_part(name, read()) for name, read in past.items() if history)
+        await asyncio.gather(self._read_present_state(person), *parts)
         self.report.answers.sort(key=lambda one: (one.schedule, one.at, one.seat))
         return self.report
 
-    async def _present(self, person: str) -> None:
+    async def _read_present_state(self, person: str) -> None:
         """Fill in the present state: what needs a person, what is stuck and what is in work."""
         host = self._host
-        asking = open_requests(host.runs, host.broker, host.vitals.todo(), host.disabled.known)
+        reading_requests = open_requests(
+            host.runs, host.broker, host.vitals.todo(), host.disabled.known
+        )
         requests, (items, facts), _, notices, branches, removed_seats = await asyncio.gather(
-            self._part("requests", asking),
-            self._work(),
-            self._part("alarms", self._alarms()),
+            self._read_part("requests", reading_requests),
+            self._read_open_items(),
+            self._read_part("alarms", self._alarms()),
             self._notices(),
-            self._part("branches", unmerged_branches(host, self._recent)),
-            self._part("removed seats", host.vitals.removed_seats()),
+            self._read_part("branches", unmerged_branches(host, self._notices_since)),
+            self._read_part("removed seats", host.vitals.removed_seats()),
         )
         self.alarms = [
             one for one in self.alarms if not (facts and needs.is_about_to_end(one, facts))
@@ -145,8 +151,13 @@ class Reader:
         by_conversation = {needs.conversation_of(one): one for one in items}
         rows = self.report.needs_you
         by_former_key = {f"{TRACKER}:{key}": one for one in items for key in one.former_keys}
-        asked = list(_of_requests(requests or (), by_conversation | by_former_key, host.company()))
-        rows += await self._part("merges to approve", self._with_causes(asked)) or asked
+        request_rows = list(
+            _request_rows(requests or (), by_conversation | by_former_key, host.company())
+        )
+        rows += (
+            await self._read_part("merges to approve", self._with_causes(request_rows))
+            or request_rows
+        )
         covered = {row.conversation for row in rows if row.kind != "lesson"}
         covered |= {
             needs.conversation_of(by_former_key[name]) for name in covered & by_former_key.keys()
@@ -158,7 +169,7 @@ class Reader:
         rows += removed.of_seats(removed_seats or (), self.report.until)
         humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
         people = {person, *host.disabled.known} if person else humans
-        unmerged = await self._part("items", self._unmerged(items)) or ()
+        unmerged = await self._read_part("items", self._unmerged(items)) or ()
         for conversation, progress in by_conversation.items():
             row = needs.of_item(progress, people, facts, host.company())
             row = row and removed.to_reassign(row, host.company(), unmerged)
@@ -174,7 +185,7 @@ class Reader:
         self._mark_moving(items)
 
     async def _with_automerge(self, rows: Sequence[Need]) -> list[Need]:
-        """Add to each question on an item whose `automerge` the answer would end."""
+        """Add to each question on an item the person whose `automerge` an answer would cancel."""
         keys = [row.item["key"] if row.item and row.kind in _QUESTIONS else "" for row in rows]
         source = merge_states_among(self._host.provided())
         states = await source.of([*filter(None, keys)]) if source and any(keys) else {}
@@ -200,18 +211,18 @@ class Reader:
     async def _notices(self) -> list[Need]:
         """Return the rows that only inform: tasks that ended badly, and withheld tools."""
         unfinished, withheld_tools = await asyncio.gather(
-            self._part("unfinished tasks", self._unfinished()),
-            self._part("withheld tools", self._withheld()),
+            self._read_part("unfinished tasks", self._unfinished()),
+            self._read_part("withheld tools", self._withheld()),
         )
         return [*(unfinished or ()), *(withheld_tools or ())]
 
     async def _unfinished(self) -> list[Need]:
         tallies = await UnfinishedStore(self._host.store).by_seat()
-        rows = (endings.row_of(handle, one, self._recent) for handle, one in tallies.items())
+        rows = (endings.row_of(handle, one, self._notices_since) for handle, one in tallies.items())
         return list(filter(None, rows))
 
     async def _withheld(self) -> list[Need]:
-        firsts = await FirstTimes(self._host).since(self._recent)
+        firsts = await FirstTimes(self._host).since(self._notices_since)
         return [withheld.row_of(handle, first) for handle, first in firsts.items()]
 
     async def _unmerged(self, items: Sequence[OpenItem]) -> set[str]:
@@ -236,19 +247,19 @@ class Reader:
         """
         report = self.report
         awaited = {one.item.key: {*one.item.waits_for, *one.parts} for one in items}
-        behind = {row.key for row in report.stuck if row.code in _FOR_ITEMS}
+        waiting_for_items = {row.key for row in report.stuck if row.code in _WAITS_FOR_ITEMS}
         moving = {row.key for row in report.working}
-        moving |= {row.key for row in report.stuck if row.code in _PASSING}
-        while more := {key for key in behind - moving if awaited[key] <= moving}:
-            moving |= more
+        moving |= {row.key for row in report.stuck if row.code in _ENDS_BY_ITSELF}
+        while newly_moving := {key for key in waiting_for_items - moving if awaited[key] <= moving}:
+            moving |= newly_moving
         report.stuck = [replace(row, moves=row.key in moving) for row in report.stuck]
 
-    async def _work(self) -> tuple[Sequence[OpenItem], rules.Facts | None]:
+    async def _read_open_items(self) -> tuple[Sequence[OpenItem], rules.Facts | None]:
         """Return the open items, and the facts about their seats if those can be read."""
-        found = await self._part("items", survey.open_items(self._host)) or OpenItems([])
+        found = await self._read_part("items", survey.open_items(self._host)) or OpenItems([])
         self.report.coverage.omitted += found.omitted
-        facts = await self._part("seats", survey.facts_about(self._host, found.items))
-        items = await self._part("items", self._without_finished_reviews(found.items))
+        facts = await self._read_part("seats", survey.facts_about(self._host, found.items))
+        items = await self._read_part("items", self._without_finished_reviews(found.items))
         return found.items if items is None else items, facts
 
     async def _without_finished_reviews(self, items: Sequence[OpenItem]) -> Sequence[OpenItem]:
@@ -281,9 +292,9 @@ class Reader:
     async def _alarms(self) -> None:
         self.alarms, silent = await alarms_of_fleet(self._host.use(NodeAlarms), ITSELF)
         if silent:
-            self._miss("alarms", f"no answer from {', '.join(silent)}")
+            self._mark_incomplete("alarms", f"no answer from {', '.join(silent)}")
 
-    async def _done(self) -> None:
+    async def _read_closed_items(self) -> None:
         """Fill in the items that were closed in the period, with the results of their checks."""
         if not survey.has_tracker(self._host):
             return
@@ -297,8 +308,10 @@ class Reader:
         items += [part for item in closed.items for part in item.parts]
         # An item may be accepted days after its check.
         first = min(item.opened for item in items)
-        events = await self._part("checks", self._events("checks", WorkChecked.TYPE, first))
-        landings = await self._part("checks", self._landings({one.key: one.id for one in items}))
+        events = await self._read_part("checks", self._events("checks", WorkChecked.TYPE, first))
+        landings = await self._read_part(
+            "checks", self._landings({one.key: one.id for one in items})
+        )
         checks = last_checks([event.read(WorkChecked) for event in events or ()], landings or {})
         is_known = "checks" not in self.report.coverage.missing
         company = self._host.company()
@@ -307,7 +320,7 @@ class Reader:
             for item in closed.items
         ]
 
-    async def _scheduled(self) -> None:
+    async def _read_schedule_answers(self) -> None:
         self.report.answers += await answers.of_schedules(self._host, self.report.since)
 
     async def _landings(self, ids: Mapping[str, str]) -> dict[str, Landing]:
@@ -333,7 +346,7 @@ class Reader:
         report.coverage.omitted += len(landings) - len(report.merges)
 
     async def _undone_merges(self) -> dict[str, str]:
-        """Say of each merge that was undone in the period by whom and why, by its commit."""
+        """Return, by commit, who undid each merge that was undone in the period, and why."""
         found = {}
         for one in await LandingStore(self._host.store).undone():
             if one.at >= self.report.since:
@@ -347,9 +360,11 @@ class Reader:
         self.report.cost_usd = spend.total.cost_usd
         self.report.unpriced_requests = spend.total.unpriced_rounds
         self.report.guessed_requests = spend.total.guessed_rounds
-        self._check("cost", spend.coverage)
+        self._check_coverage("cost", spend.coverage)
         if await has_lost_since(self._host.store, self.report.since):
-            self._miss("cost", "a full disk has lost events; `crewlet budget ls` has all costs")
+            self._mark_incomplete(
+                "cost", "a full disk has lost events; `crewlet budget ls` has all costs"
+            )
 
     async def _backup(self) -> None:
         """Set `backup_overdue` unless a complete backup was made within BACKUP_EVERY.
@@ -366,12 +381,12 @@ class Reader:
         noted = await self._host.use(NodeRetention).rows.backed_up_at()
         self.report.backup_overdue = noted is None or noted < since
 
-    async def _skipped(self) -> None:
+    async def _read_skipped_fires(self) -> None:
         self.report.skipped_fires = await count_skipped(self._history, self.report.since)
         found = await self._events("", types.SCHEDULED_TASK_FIRED, self.report.since, MISSED)
         self.report.missed_fires = count_missed(found)
 
-    async def _undone(self) -> None:
+    async def _read_undone_revision(self) -> None:
         self.report.undone_revision = await self._host.revisions.undone(self.report.since)
 
     async def _crashes(self) -> None:
@@ -392,32 +407,34 @@ class Reader:
         args = EventsArgs(type=kind, since=since, text=word)
         page = await self._history.details(args, MAX_EVENTS, refill_suffices=True)
         if part:
-            self._check(part, page.coverage)
+            self._check_coverage(part, page.coverage)
             if page.cursor:
-                self._miss(part, f"only the last {len(page.rows):,} were read")
+                self._mark_incomplete(part, f"only the last {len(page.rows):,} were read")
         return [decode(bytes(row.event)) for row in reversed(page.rows) if row.event != NO_BODY]
 
-    async def _part[T](self, name: str, read: Awaitable[T]) -> T | None:
+    async def _read_part[T](self, name: str, read: Awaitable[T]) -> T | None:
         """Await the read of one part. If it fails or is too slow, note that and return None."""
         try:
-            async with asyncio.timeout(PART_S):
+            async with asyncio.timeout(PART_TIMEOUT_S):
                 return await read
         except survey.UNREADABLE as error:
-            self._miss(name, str(error) or f"no answer within {PART_S:.0f} s")
+            self._mark_incomplete(name, str(error) or f"no answer within {PART_TIMEOUT_S:.0f} s")
             return None
 
-    def _check(self, part: str, coverage: Coverage) -> None:
+    def _check_coverage(self, part: str, coverage: Coverage) -> None:
         """Mark `part` as incomplete if a node was missing from a read of the history."""
         if not coverage.complete:
-            self._miss(part, "; ".join(f"{n.id}: {n.error}" for n in coverage.nodes if n.error))
+            self._mark_incomplete(
+                part, "; ".join(f"{n.id}: {n.error}" for n in coverage.nodes if n.error)
+            )
 
-    def _miss(self, part: str, reason: str) -> None:
+    def _mark_incomplete(self, part: str, reason: str) -> None:
         """Mark `part` of the report as incomplete, for this reason."""
         self.report.coverage.complete = False
         self.report.coverage.missing[part] = redacted(reason)
 
 
-def _of_requests(
+def _request_rows(
     requests: Sequence[Todo], items: Mapping[str, OpenItem], company: Company
 ) -> Iterator[Need]:
     """Turn open requests into rows of the report.
@@ -431,7 +448,7 @@ def _of_requests(
 async def questions_on_items(host: Host, handle: str) -> list[Todo]:
     """Return the questions to people on a seat's items, each with its words as `text`."""
     try:
-        async with asyncio.timeout(QUESTIONS_S):
+        async with asyncio.timeout(QUESTIONS_TIMEOUT_S):
             found = await survey.open_items(host)
     # `crewlet why` calls this, and must still answer when a part of the node does not work.
     except survey.UNREADABLE:

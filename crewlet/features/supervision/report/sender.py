@@ -21,7 +21,7 @@ from crewlet.features.supervision.report.reminders import Reminded, remind
 from crewlet.features.supervision.report.troubles import Told, Trouble
 from crewlet.framework.feature import Host
 
-SWEEP_S: Final = 60.0
+MAX_ROUND_GAP_S: Final = 60.0
 
 INCOMPLETE_WAIT: Final = timedelta(minutes=5)
 """How long a report is postponed while a part cannot be read.
@@ -61,7 +61,7 @@ class Sender:
         self._host = host
         self._sent = Sent()
         self._stored = b""  # `_sent` as the store has it; empty until it is read
-        self._seen: set[str] = set()  # the keys of the troubles in the last round
+        self._previous_keys: set[str] = set()  # the keys of the troubles in the last round
         self._first_try: datetime | None = None  # when the report that is due was first read
 
     async def for_fleet(self, lease: SeatLease) -> None:
@@ -72,7 +72,7 @@ class Sender:
         if not self._stored:
             self._sent = await SENT.get(self._host.store) or Sent()
             self._stored = SENT.codec.encode(self._sent)
-        steps = (self._report, self._alarms, self._remind)
+        steps = (self._report_if_due, self._send_alarms, self._remind)
         await try_each(partial(self._run_and_store, step, lease) for step in steps)
 
     async def _run_and_store(self, step: Callable[[], Awaitable[None]], lease: SeatLease) -> None:
@@ -87,9 +87,9 @@ class Sender:
         """Send this node's own alarms about the broker, which need no lease."""
         if self._host.company().approvals.alarms_after_s:
             alarms = self._host.use(NodeAlarms).of_broker()
-            await self._tell([troubles.of_alarm(one) for one in alarms])
+            await self._send_troubles([troubles.of_alarm(one) for one in alarms])
 
-    async def _report(self) -> None:
+    async def _report_if_due(self) -> None:
         """Send the report if it is due. The first period begins when reports are turned on."""
         now = self._host.clock.now()
         if not self._host.company().approvals.report:
@@ -112,7 +112,7 @@ class Sender:
             self._sent.report = report.until
             self._first_try = None
 
-    async def _alarms(self) -> None:
+    async def _send_alarms(self) -> None:
         if self._host.company().approvals.alarms_after_s:
             reader = Reader(self._host, self._host.clock.now())
             report = await reader.read(history=False)
@@ -120,28 +120,30 @@ class Sender:
             # are sent when it is over.
             down = {one.node for one in reader.alarms if one.code in WITHOUT_STORE}
             alarms = (troubles.of_alarm(one) for one in reader.alarms if one.node not in down)
-            await self._tell([*alarms, *filter(None, map(troubles.of_need, report.needs_you))])
+            await self._send_troubles(
+                [*alarms, *filter(None, map(troubles.of_need, report.needs_you))]
+            )
 
     async def _remind(self) -> None:
         self._sent.reminded = await remind(self._host, self._sent.reminded)
 
-    async def _tell(self, found: Sequence[Trouble]) -> None:
+    async def _send_troubles(self, found: Sequence[Trouble]) -> None:
         """Send the new troubles that have lasted long enough, in one notice."""
         now = self._host.clock.now()
         min_duration = timedelta(seconds=self._host.company().approvals.alarms_after_s)
-        due = troubles.due(found, self._sent.told, self._seen, now - min_duration)
-        self._seen = {key for one in found for key in one.keys}
-        self._sent.told = troubles.remembered(self._sent.told, self._seen, now)
-        words = "\n\n".join(one.text for one in due)
-        if due and await self._send("alarm", words, codes=[one.code for one in due]):
+        due = troubles.due(found, self._sent.told, self._previous_keys, now - min_duration)
+        self._previous_keys = {key for one in found for key in one.keys}
+        self._sent.told = troubles.remembered(self._sent.told, self._previous_keys, now)
+        message = "\n\n".join(one.text for one in due)
+        if due and await self._send("alarm", message, codes=[one.code for one in due]):
             self._sent.told |= {key: None for one in due for key in one.keys}
 
-    async def _send(self, kind: str, words: str, **more: object) -> bool:
+    async def _send(self, kind: str, message: str, **more: object) -> bool:
         """Send a notice in each configured way. Return whether at least one has worked.
 
         One is enough. If all had to work, a broken one would make the others repeat the notice.
         """
-        errors = await self._host.use(Notifier).report(kind, "", words, more)
+        errors = await self._host.use(Notifier).report(kind, "", message, more)
         if any(errors):
             log.warning("person_not_notified", kind=kind, error="; ".join(filter(None, errors)))
         return not all(errors)
@@ -154,9 +156,9 @@ class Sender:
         return next(times, None)
 
     def wait_s(self) -> float:
-        """Return the seconds until the next round: SWEEP_S, or less if a notice needs it."""
+        """Return the seconds until the next round, which is sooner if a notice is due."""
         now = self._host.clock.now()
         until_report_s = ((self._next_report() or now) - now).total_seconds()
         settings = self._host.company().approvals
-        waits = (SWEEP_S, settings.alarms_after_s, settings.remind_s, until_report_s)
+        waits = (MAX_ROUND_GAP_S, settings.alarms_after_s, settings.remind_s, until_report_s)
         return max(0.1, min(wait for wait in waits if wait > 0))

@@ -30,7 +30,7 @@ async def note_ending(host: Host, ending: Ending) -> None:
         )
 
         if not await ask_on_item(host, ending):
-            await _add(host, ending, "gave_up")
+            await _store_unfinished(host, ending, "gave_up")
         return
     item = ending.turn.work_item
     if item is not None and conversation_in(ending.turn) == f"{TRACKER}:{item.id}":
@@ -42,13 +42,13 @@ async def note_ending(host: Host, ending: Ending) -> None:
 async def _note_on_item(host: Host, ending: Ending, key: str) -> None:
     """Store a turn on an item only if it has given up, and no reminder will tell a person."""
     if ending.has_given_up and not await _reminder_follows(host, ending.turn, key):
-        await _add(host, ending, "gave_up")
+        await _store_unfinished(host, ending, "gave_up")
 
 
 async def _note_without_item(host: Host, ending: Ending) -> None:
     """Store a bad ending, and clear earlier `unpushed` rows of a branch that is pushed."""
-    if how := await _how_badly(host, ending):
-        await _add(host, ending, how)
+    if how := await _classify_ending(host, ending):
+        await _store_unfinished(host, ending, how)
     handle = ending.turn.seat.handle
     state = ending.state
     store = UnfinishedStore(host.store)
@@ -56,11 +56,11 @@ async def _note_without_item(host: Host, ending: Ending) -> None:
         await store.mend(handle, state.branch.name, "unpushed")
     # A later turn or check of this task may end badly, and must then name what started it.
     may_go_on = ending.goes_on or state.verdict in ("passed", "failed")
-    if may_go_on and (start := _own_start(host, ending.turn)):
+    if may_go_on and (start := _origin_in_turn(host, ending.turn)):
         await store.keep_start(handle, ending.events[0].trace, start)
 
 
-async def _how_badly(host: Host, ending: Ending) -> How | None:
+async def _classify_ending(host: Host, ending: Ending) -> How | None:
     """Collect the facts for `endings.unfinished_kind`, and return its result."""
     at_limit = _is_at_limit(ending)
     is_suspect = at_limit or ending.state.work_failed  # most turns need no further read
@@ -73,27 +73,27 @@ async def _how_badly(host: Host, ending: Ending) -> How | None:
     )
 
 
-async def _add(host: Host, ending: Ending, how: How) -> None:
+async def _store_unfinished(host: Host, ending: Ending, how: How) -> None:
     branch = ending.state.branch
     task = UnfinishedTask(
         turn_id=ending.turn.turn_id,
         at=host.clock.now(),
         how=how,
-        start=await _start(host, ending),
+        start=await _task_origin(host, ending),
         reason=endings.reason_for(ending, how),
         branch=branch.name if branch and how in endings.ABOUT_BRANCH else "",
     )
     await UnfinishedStore(host.store).add(ending.turn.seat.handle, task)
 
 
-def _own_start(host: Host, turn: Turn) -> Start | None:
+def _origin_in_turn(host: Host, turn: Turn) -> Start | None:
     return endings.start_of(turn, waker_of(turn, host.company()))
 
 
-async def _start(host: Host, ending: Ending) -> Start:
+async def _task_origin(host: Host, ending: Ending) -> Start:
     """Return what started the task: this turn's own event, or what an earlier turn has stored."""
     turn = ending.turn
-    if start := _own_start(host, turn):
+    if start := _origin_in_turn(host, turn):
         return start
     store = UnfinishedStore(host.store)
     return await store.start_of(turn.seat.handle, ending.events[0].trace, conversation_in(turn))

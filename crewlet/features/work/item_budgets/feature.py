@@ -17,7 +17,7 @@ from crewlet.company.sections.budget import MICRO, Limit
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.features.spending.budgets import refusals
 from crewlet.features.spending.budgets.account import ItemBudget, amount_of
-from crewlet.features.spending.budgets.reservations import STORE_S, Budgets
+from crewlet.features.spending.budgets.reservations import STORE_TIMEOUT_S, Budgets
 from crewlet.framework.feature import Host, Parts
 from crewlet.sources.native import NODE, TRACKER
 from crewlet.storage.statelog.answers import Freshness
@@ -37,14 +37,14 @@ from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Run
 
 CENT: Final = MICRO // 100
-LOOK_S: Final = 5.0
+CHECK_RAISES_S: Final = 5.0
 """How often open requests for more are compared with their items' budgets."""
 
 
 async def setup(host: Host) -> Parts:
     assert host.earlier.approver is not None
     hook = ItemBudgets(host, host.use(Budgets), host.earlier.approver)
-    settle = Chore("item-budgets", hook.settle_raised, LOOK_S, first_s=LOOK_S)
+    settle = Chore("item-budgets", hook.settle_raised, CHECK_RAISES_S, first_s=CHECK_RAISES_S)
     return Parts(hooks=TurnHooks(wrap=(hook,)), chores=(settle,))
 
 
@@ -59,27 +59,27 @@ class ItemBudgets:
     async def __call__(self, call: Call, turn: Turn) -> Outcome | Stopped:
         """Run the turn under its item's budgets. If one is used up, ask for more and suspend."""
         item = turn.work_item or state_of(turn).helped_item
-        if item is None or item.backend != TRACKER or not self._reserves(turn):
+        if item is None or item.backend != TRACKER or not self._is_enforced(turn):
             return await call(turn)
         try:
-            async with asyncio.timeout(STORE_S):
-                ended = await self._take_answer(turn)
-                item_budgets = await self._read(item.id)
+            async with asyncio.timeout(STORE_TIMEOUT_S):
+                ended = await self._apply_answer(turn)
+                item_budgets = await self._item_budgets(item.id)
             if ended is not None:
                 return ended
         except (CrewletError, TimeoutError) as error:
-            return _unknown(error)
-        with self._budgets.covering(turn, item_budgets, lambda: self._read(item.id)):
+            return _retry_outcome(error)
+        with self._budgets.covering(turn, item_budgets, lambda: self._item_budgets(item.id)):
             outcome = await call(turn)
         if not isinstance(outcome, OverBudget) or not isinstance(outcome.error, refusals.ItemFull):
             return outcome
         try:
-            decision = await self._decide(turn, await self._to_ask(outcome.error))
+            decision = await self._decide(turn, await self._raise_to_request(outcome.error))
         except StoreUnavailable as error:
-            return _unknown(error)
+            return _retry_outcome(error)
         return Suspend(decision.run_id) if isinstance(decision, Parked) else Abandon(outcome.reason)
 
-    async def _to_ask(self, full: refusals.ItemFull) -> Raise:
+    async def _raise_to_request(self, full: refusals.ItemFull) -> Raise:
         """Return the raise to ask for.
 
         If a request about this budget is already open, return its raise, so that people are asked
@@ -96,23 +96,23 @@ class ItemBudgets:
         """
         host = self._host
         await try_each(
-            partial(self._settle_if_raised, run, asked)
+            partial(self._settle_if_raised, run, increase)
             for run in host.runs.open_requests()
-            if (asked := raise_in(run)) and host.fleet.owner_of(run.handle) == host.node_id
+            if (increase := raise_in(run)) and host.fleet.owner_of(run.handle) == host.node_id
         )
 
-    async def _settle_if_raised(self, run: Run, asked: Raise) -> None:
+    async def _settle_if_raised(self, run: Run, increase: Raise) -> None:
         """Withdraw the request if the budget is now above the one that it asked to raise."""
-        if await self._ceiling(asked.item) > round(asked.from_usd * MICRO):
+        if await self._ceiling(increase.item) > round(increase.from_usd * MICRO):
             verdict = Verdict(answer="no", at=self._host.clock.now(), by=NODE, is_withdrawal=True)
-            await self._host.runs.decide(run, verdict, f"The budget of {asked.item} was raised.")
+            await self._host.runs.decide(run, verdict, f"The budget of {increase.item} was raised.")
 
     async def _ceiling(self, key: str) -> float:
         """Return the item's own budget in millionths of a dollar, or infinity if it has none."""
-        own = (one.limits[0].ceiling for one in await self._read(key) if one.path == (key,))
+        own = (one.limits[0].ceiling for one in await self._item_budgets(key) if one.path == (key,))
         return next(own, math.inf)
 
-    def _reserves(self, turn: Turn) -> bool:
+    def _is_enforced(self, turn: Turn) -> bool:
         """Whether the budget is enforced during this turn: only for a model or an agent program.
 
         Other handlers have no log from which they could go on after a stop. Their cost is counted
@@ -123,7 +123,7 @@ class ItemBudgets:
         spec = None if seat is None else company.handler_of(seat)
         return runs_model(turn) or (spec is not None and spec.program is not None)
 
-    async def _read(self, key: str) -> tuple[ItemBudget, ...]:
+    async def _item_budgets(self, key: str) -> tuple[ItemBudget, ...]:
         """Return the budgets that cover the item: its own, and those of the items above it."""
         from crewlet.features.work.tracker import budgets, queries  # only with a `project`
 
@@ -148,7 +148,7 @@ class ItemBudgets:
             for one in answer.value.items
         )
 
-    async def _take_answer(self, turn: Turn) -> Outcome | None:
+    async def _apply_answer(self, turn: Turn) -> Outcome | None:
         """If an answer to a request for more resumes this turn, act on it.
 
         Return the turn's outcome if it must end or wait again, or None if it may go on.
@@ -157,30 +157,34 @@ class ItemBudgets:
             run = await self._host.runs.find(turn.seat.handle, str(event.metadata.get("run_id")))
             if run is None or run.request is None or run.request.tool != RAISE:
                 continue
-            asked = Raise(**json.loads(run.request.arguments))
-            match await self._decide(turn, asked):
+            increase = Raise(**json.loads(run.request.arguments))
+            match await self._decide(turn, increase):
                 case Approved(by=by):
-                    await self._raise(turn, asked, by)
+                    await self._raise_budget(turn, increase, by)
                 case Parked(run_id=run_id):
                     return Suspend(run_id)
                 # Not approved. The turn still goes on if a person has raised the budget directly.
-                case _ if await self._ceiling(asked.item) <= round(asked.from_usd * MICRO):
-                    return Abandon(f"the budget of {asked.item} is used up, and was not raised")
+                case _ if await self._ceiling(increase.item) <= round(increase.from_usd * MICRO):
+                    return Abandon(f"the budget of {increase.item} is used up, and was not raised")
         return None
 
-    async def _decide(self, turn: Turn, asked: Raise) -> Decision:
+    async def _decide(self, turn: Turn, increase: Raise) -> Decision:
         """Return the people's decision on the raise. If they were not asked yet, ask them."""
-        arguments = {"item": asked.item, "from_usd": asked.from_usd, "to_usd": asked.to_usd}
+        arguments = {
+            "item": increase.item,
+            "from_usd": increase.from_usd,
+            "to_usd": increase.to_usd,
+        }
         call = ToolCall(turn.turn_id, RAISE, json.dumps(arguments))
         return await self._approver.decide(turn, call, fence=fence_of(turn))
 
-    async def _raise(self, turn: Turn, asked: Raise, by: str) -> None:
+    async def _raise_budget(self, turn: Turn, increase: Raise, by: str) -> None:
         """Raise the item's budget as approved, unless it has changed since the question."""
         from crewlet.features.work.tracker.writes import commands
 
-        if await self._ceiling(asked.item) != round(asked.from_usd * MICRO):
+        if await self._ceiling(increase.item) != round(increase.from_usd * MICRO):
             return
-        change = commands.UpdateItem(key=asked.item, budget_usd=asked.to_usd)
+        change = commands.UpdateItem(key=increase.item, budget_usd=increase.to_usd)
         # The author has the seat too, so that this change does not wake the seat once more.
         author = Author(name=by, role=SYSTEM, seat=turn.seat.handle)
         written = await self._host.state_logs.write(commands.UPDATE, change, by=author)
@@ -198,7 +202,7 @@ def _proposal(full: refusals.ItemFull) -> Raise:
     return Raise(full.usage.scope.removeprefix("item "), ceiling / MICRO, cents / 100)
 
 
-def _unknown(error: Exception) -> OverBudget:
+def _retry_outcome(error: Exception) -> OverBudget:
     """Return the outcome for a turn whose budget could not be read. It is tried again."""
     refusal = refusals.unknown(error)
     return OverBudget(str(refusal), error=refusal)

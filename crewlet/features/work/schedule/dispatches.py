@@ -70,12 +70,14 @@ class Dispatches:
         self._store = store
         self._node_id = node_id
         # The dispatches that have no TTL yet.
-        self._ageless: dict[str, Dispatch] = {}
+        self._without_ttl: dict[str, Dispatch] = {}
 
     async def load(self) -> None:
         """Find the dispatches that an earlier scheduler has left without a TTL."""
         dispatches = map(_dispatch_in, await DISPATCHES.readable(self._store))
-        self._ageless = {dispatch.key: dispatch for dispatch in dispatches if not dispatch.passed}
+        self._without_ttl = {
+            dispatch.key: dispatch for dispatch in dispatches if not dispatch.passed
+        }
 
     async def take(self, fire: Fire, target: str, now: datetime) -> Dispatch:
         """Create the dispatch, or return the existing one.
@@ -96,14 +98,14 @@ class Dispatches:
         if revision := await DISPATCHES.try_write(
             self._store, dispatch.key, done, dispatch.revision
         ):
-            self._ageless[dispatch.key] = structs.replace(done, revision=revision)
+            self._without_ttl[dispatch.key] = structs.replace(done, revision=revision)
 
-    async def let_expire(self, looked: datetime) -> None:
-        """Give a TTL to the dispatches that were due by `looked`. No later check covers those."""
-        for dispatch in [one for one in self._ageless.values() if one.due <= looked]:
+    async def let_expire(self, checked_until: datetime) -> None:
+        """Give a TTL to the dispatches due by `checked_until`, which no later check covers."""
+        for dispatch in [one for one in self._without_ttl.values() if one.due <= checked_until]:
             passed = structs.replace(dispatch, passed=True)
             await _PASSED.try_write(self._store, dispatch.key, passed, dispatch.revision)
-            del self._ageless[dispatch.key]
+            del self._without_ttl[dispatch.key]
 
     async def of(self, id: str) -> Sequence[Dispatch]:
         """All dispatches for the schedule with this id."""

@@ -19,7 +19,7 @@ from crewlet.features.work.schedule.dispatches import Dispatch
 from crewlet.features.work.schedule.fires import Fire, next_fire
 from crewlet.features.work.schedule.guard import skip_stale
 from crewlet.features.work.schedule.results import LastResults, ScheduleResult, note_turn
-from crewlet.features.work.schedule.scheduler import PUBLISH_S, Scheduler
+from crewlet.features.work.schedule.scheduler import PUBLISH_TIMEOUT_S, Scheduler
 from crewlet.features.work.schedule.skipped_times import with_skipped_times
 from crewlet.features.work.schedule.state import EntryState, ScheduleState, ScheduleStateStore
 from crewlet.framework.feature import Host, Parts, Singleton
@@ -127,7 +127,7 @@ async def run_now(host: Host, args: RunNow, caller: Caller) -> Rows:
         )
         try:
             task = events.task(fire, dispatch, regular=False)
-            await host.queue.publish(topics.inbox(target), task, within_s=PUBLISH_S)
+            await host.queue.publish(topics.inbox(target), task, within_s=PUBLISH_TIMEOUT_S)
         except NoMailbox:
             yield Done(target=target, node=host.node_id, changed=False, note=_note([target]))
         else:

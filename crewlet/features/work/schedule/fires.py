@@ -15,7 +15,7 @@ from msgspec import Struct
 from crewlet.company.cron import instants, label
 from crewlet.company.schedule_entry import Schedule
 
-MOST_MISSED: Final = 10_000
+MAX_MISSED: Final = 10_000
 """The limit on missed instants counted for an entry. `MissedFires.more` is set beyond it."""
 
 _JUST_BEFORE: Final = timedelta(microseconds=1)
@@ -73,9 +73,9 @@ class _EntryAgenda(Struct, frozen=True):
     coming: Fire | None
 
 
-def agenda(active: Sequence[ActiveEntry], looked: datetime, now: datetime) -> Agenda:
-    """The fires that came due after `looked`, up to `now`."""
-    checks = [_check(one, looked, now) for one in active]
+def agenda(active: Sequence[ActiveEntry], last_check: datetime, now: datetime) -> Agenda:
+    """The fires that came due after `last_check`, up to `now`."""
+    checks = [_check(one, last_check, now) for one in active]
     return Agenda(
         due=tuple(sorted((check.due for check in checks if check.due), key=lambda fire: fire.due)),
         missed=tuple(check.missed for check in checks if check.missed.fires),
@@ -88,17 +88,17 @@ def next_fire(entry: Schedule, now: datetime) -> Fire | None:
     return _next(entry, now - timedelta(seconds=entry.shift_s))
 
 
-def _check(one: ActiveEntry, looked: datetime, now: datetime) -> _EntryAgenda:
+def _check(one: ActiveEntry, last_check: datetime, now: datetime) -> _EntryAgenda:
     # A fire is due `shift` after the time that its cron rule names, so look that much earlier.
     shift = timedelta(seconds=one.entry.shift_s)
-    after = max(looked - shift, one.since - _JUST_BEFORE)
+    after = max(last_check - shift, one.since - _JUST_BEFORE)
     until = now - shift
     coming = _next(one.entry, after)
     if coming is None or coming.at > until:
         return _EntryAgenda(None, MissedFires(one.entry, ()), coming)
     newest = _newest(one.entry, after, until)
-    older = tuple(islice(_between(one.entry, after, newest.at - _JUST_BEFORE), MOST_MISSED + 1))
-    missed = MissedFires(one.entry, older[:MOST_MISSED], len(older) > MOST_MISSED)
+    older = tuple(islice(_between(one.entry, after, newest.at - _JUST_BEFORE), MAX_MISSED + 1))
+    missed = MissedFires(one.entry, older[:MAX_MISSED], len(older) > MAX_MISSED)
     return _EntryAgenda(newest, missed, _next(one.entry, until))
 
 

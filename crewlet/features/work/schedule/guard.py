@@ -30,7 +30,7 @@ from crewlet.features.work.schedule.stale import (
     WaitingFire,
     follows,
     is_same_day,
-    pass_start,
+    skip_series_start,
     waiting_fire,
 )
 from crewlet.features.work.schedule.state import ScheduleState, ScheduleStateStore
@@ -41,7 +41,7 @@ from crewlet.storage.history.reader import FleetHistory
 from crewlet.turns.context import log_of_event
 from crewlet.turns.pending import PendingTurn
 
-SEARCHED: Final = 10_000
+MAX_SEARCHED_MESSAGES: Final = 10_000
 """How many messages behind a task are searched for the next one of its schedule."""
 
 log = structlog.get_logger(__name__)
@@ -72,20 +72,20 @@ async def count_skipped(history: FleetHistory, since: datetime) -> int:
 async def _skip_if_stale(host: Host, work: PendingTurn, message: ReceivedMessage) -> None:
     """Skip the task, unless a person started it or an earlier attempt has begun its work."""
     revision = host.revisions.number
-    active = await _active(host)
+    active = await _active_schedules(host)
     fire = _fire_in(message.delivery, active)
     if fire is None or not await _is_regular(host, fire):
         return
-    if any(map(_is_work, await _logged(host, fire))):
+    if any(map(_is_work, await _logged_rows(host, fire))):
         return
     if not fire.schedules:
         if not await _is_latest(host, revision):
             return
         why = "the schedule was removed"
-    elif later := await _replacement(host, fire, message.delivery, active):
+    elif later := await _later_task(host, fire, message.delivery, active):
         outage = host.vitals.outages.known(work.seat.handle)
         first_skip = await skipped_times.first_skip(host.store, fire)
-        began = pass_start(later, first_skip, host.clock.now(), outage)
+        began = skip_series_start(later, first_skip, host.clock.now(), outage)
         if began is None:
             return
         await skipped_times.pass_on(host.store, fire, later, began)
@@ -96,11 +96,11 @@ async def _skip_if_stale(host: Host, work: PendingTurn, message: ReceivedMessage
     await skip_message(host, work, message, reason, source=SENDER)
 
 
-async def _active(host: Host) -> list[ActiveEntry]:
+async def _active_schedules(host: Host) -> list[ActiveEntry]:
     entries = host.company().schedules
     now = host.clock.now()
     state = await ScheduleStateStore(host.store).read() or ScheduleState(looked=now)
-    return state.taken_up(entries, now).standing(entries)
+    return state.with_schedules(entries, now).active_entries(entries)
 
 
 async def _is_latest(host: Host, revision: int) -> bool:
@@ -137,7 +137,7 @@ async def _is_regular(host: Host, fire: WaitingFire) -> bool:
     return bool((await host.vitals.history.uncounted().events(fired)).rows)
 
 
-async def _replacement(
+async def _later_task(
     host: Host, fire: WaitingFire, delivery: Delivery, active: Sequence[ActiveEntry]
 ) -> WaitingFire | None:
     """Return the next waiting task of the same schedule and day, or None.
@@ -145,19 +145,19 @@ async def _replacement(
     A task that has had an attempt is passed over, because it could no longer be told which times
     were skipped.
     """
-    async with aclosing(waiting_behind(host.broker, delivery, SEARCHED)) as messages:
+    async with aclosing(waiting_behind(host.broker, delivery, MAX_SEARCHED_MESSAGES)) as messages:
         async for message in messages:
             later = _fire_in(message, active)
             if later is None or not follows(later, fire):
                 continue
             if not is_same_day(later, fire):
                 break
-            if await _is_regular(host, later) and not await _logged(host, later):
+            if await _is_regular(host, later) and not await _logged_rows(host, later):
                 return later
     return None
 
 
-async def _logged(host: Host, fire: WaitingFire) -> list[Row]:
+async def _logged_rows(host: Host, fire: WaitingFire) -> list[Row]:
     """Return the rows that earlier attempts of the task have left in its conversation log."""
     agents = host.agents()
     assert agents is not None, "the seats run"

@@ -30,12 +30,12 @@ from crewlet.storage.history.arguments import MAX_PAGE, EventsArgs
 from crewlet.turns.contract.turn import Turn
 
 ANSWER_CHARS: Final = 2000
-READ_S: Final = 5.0
-MOST_READ: Final = 200
+READ_TIMEOUT_S: Final = 5.0
+MAX_RESULTS: Final = 200
 """The most pairs of a schedule and a seat whose results one listing reads."""
-AT_ONCE: Final = 8
+MAX_CONCURRENT_READS: Final = 8
 
-NOTED: Final = StoreTable(
+RECENT_TASKS: Final = StoreTable(
     CONVERSATIONS, "{handle}.scheduled.{digest}", list[SentTask], erasure="no_text"
 )
 
@@ -62,8 +62,8 @@ async def note_turn(store: Store, turn: Turn) -> None:
         event.id, Trace.joined(turn.traceparent).trace_id, str(event.metadata.get("label"))
     )
     with suppress(StoreUnavailable):
-        if task not in (noted := await NOTED.get(store, key) or []):
-            await NOTED.put(store, key, [task, *noted[:1]], check=False)
+        if task not in (noted := await RECENT_TASKS.get(store, key) or []):
+            await RECENT_TASKS.put(store, key, [task, *noted[:1]], check=False)
 
 
 class LastResults:
@@ -73,21 +73,23 @@ class LastResults:
         self._store = host.store
         self._history = host.vitals.history.uncounted()
         self._states = states
-        self._slots = asyncio.Semaphore(AT_ONCE)
+        self._slots = asyncio.Semaphore(MAX_CONCURRENT_READS)
         # By schedule id and seat: the results, and the pairs whose history was read in full.
         self._found: dict[tuple[str, str], ScheduleResult] = {}
-        self._certain: set[tuple[str, str]] = set()
+        self._complete: set[tuple[str, str]] = set()
 
     async def read(self, entries: Sequence[Schedule]) -> None:
-        """Read as many results as MOST_READ and READ_S allow.
+        """Read as many results as MAX_RESULTS and READ_TIMEOUT_S allow.
 
         Schedules with few seats come first, so that a large unit does not crowd them out.
         """
         ordered = sorted(entries, key=lambda entry: len(entry.targets))
         pairs = [(entry, seat) for entry in ordered for seat in entry.targets]
         with suppress(TimeoutError):
-            async with asyncio.timeout(READ_S):
-                await asyncio.gather(*(self._try(*pair) for pair in pairs[:MOST_READ]))
+            async with asyncio.timeout(READ_TIMEOUT_S):
+                await asyncio.gather(
+                    *(self._read_if_possible(*pair) for pair in pairs[:MAX_RESULTS])
+                )
 
     def of(self, entry: Schedule) -> tuple[ScheduleResult, ...]:
         """Return the result of each of the schedule's seats for which one was found."""
@@ -95,9 +97,9 @@ class LastResults:
 
     def is_complete(self, entry: Schedule) -> bool:
         """Whether the history was read in full for each of the schedule's seats."""
-        return all((entry.id, seat) in self._certain for seat in entry.targets)
+        return all((entry.id, seat) in self._complete for seat in entry.targets)
 
-    async def _try(self, entry: Schedule, seat: str) -> None:
+    async def _read_if_possible(self, entry: Schedule, seat: str) -> None:
         async with self._slots:
             with suppress(BrokerError, StoreUnavailable, CorruptEvent, Refused, ValueError):
                 await self._read(entry, seat)
@@ -120,14 +122,14 @@ class LastResults:
                 self._found[entry.id, seat] = result
                 break
         if is_certain:
-            self._certain.add((entry.id, seat))
+            self._complete.add((entry.id, seat))
 
     async def _tasks(self, entry: Schedule, seat: str) -> list[SentTask]:
         """Return the seat's last tasks of this schedule, newest first.
 
         The scheduler's own last fire is added, because the row may lack it, as after a renaming.
         """
-        tasks = await NOTED.get(self._store, _key(seat, entry.scope, entry.name)) or []
+        tasks = await RECENT_TASKS.get(self._store, _key(seat, entry.scope, entry.name)) or []
         if (state := self._states.get(entry.id)) and state.last:
             tasks.append(task_of_fire(entry, state.last, seat))
         return sorted(dict.fromkeys(tasks), key=lambda task: time_of(task.label), reverse=True)

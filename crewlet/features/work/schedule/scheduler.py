@@ -33,7 +33,7 @@ TICK_S: Final = 10.0
 """Seconds between checks, and so the usual limit on how late a fire is."""
 
 
-PUBLISH_S: Final = 10.0
+PUBLISH_TIMEOUT_S: Final = 10.0
 """The timeout of one publish. The next check repeats an unconfirmed one with the same id."""
 
 log = structlog.get_logger(__name__)
@@ -113,11 +113,11 @@ class Scheduler:
         if self._last is None:
             await self._dispatches.load()
         stored = self._last.state if self._last else await self._states.read()
-        state = (stored or ScheduleState(looked=now)).taken_up(entries, now)
+        state = (stored or ScheduleState(looked=now)).with_schedules(entries, now)
         if state.entries != _entries(stored):
             await self._save(state, lease)
-        due_and_missed = agenda(state.standing(entries), state.looked, now)
-        failures = [await self._missed(missed, lease) for missed in due_and_missed.missed]
+        due_and_missed = agenda(state.active_entries(entries), state.looked, now)
+        failures = [await self._handle_missed(missed, lease) for missed in due_and_missed.missed]
         fired = {fire.entry.id: await self._fire(fire, lease) for fire in due_and_missed.due}
         for failure in (*failures, *(each.failed for each in fired.values())):
             if failure is not None:
@@ -140,11 +140,11 @@ class Scheduler:
     async def _fire(self, fire: Fire, lease: SeatLease) -> _Fired:
         """Fire for every target. A failure for one target does not block the others."""
         failed: Exception | None = None
-        without: list[str] = []
+        without_inbox: list[str] = []
         for target in fire.entry.targets:
             try:
                 if not await self._fire_for(fire, target, lease):
-                    without.append(target)
+                    without_inbox.append(target)
             except Lapsed:
                 raise
             except (CrewletError, BrokerError) as error:
@@ -152,7 +152,7 @@ class Scheduler:
                     level_of(error), "schedule_not_fired", name=fire.entry.name, error=str(error)
                 )
                 failed = error
-        return _Fired(tuple(without), failed)
+        return _Fired(tuple(without_inbox), failed)
 
     async def _fire_for(self, fire: Fire, target: str, lease: SeatLease) -> bool:
         """Store the dispatch for one seat and publish its task, unless that is already done.
@@ -165,17 +165,19 @@ class Scheduler:
             return dispatch.kept
         reached("after_fire_claimed")
         self._require_lease(lease)
-        kept = await self._put(fire, dispatch)
+        has_inbox = await self._publish_task(fire, dispatch)
         reached("after_fire_published")
-        await self._record(fire_events.fired(fire, dispatch, kept=kept))
-        await self._dispatches.finish(dispatch, kept=kept)
-        return kept
+        await self._record(fire_events.fired(fire, dispatch, kept=has_inbox))
+        await self._dispatches.finish(dispatch, kept=has_inbox)
+        return has_inbox
 
-    async def _put(self, fire: Fire, dispatch: Dispatch) -> bool:
+    async def _publish_task(self, fire: Fire, dispatch: Dispatch) -> bool:
         """Publish the task. False if the seat has no inbox."""
         try:
             await self._queue.publish(
-                topics.inbox(dispatch.target), fire_events.task(fire, dispatch), within_s=PUBLISH_S
+                topics.inbox(dispatch.target),
+                fire_events.task(fire, dispatch),
+                within_s=PUBLISH_TIMEOUT_S,
             )
         except NoMailbox as error:
             log.error("schedule_undeliverable", name=fire.entry.name, error=str(error))
@@ -184,7 +186,7 @@ class Scheduler:
 
     # -- missed fires ------------------------------------------------------------------
 
-    async def _missed(self, missed: MissedFires, lease: SeatLease) -> Exception | None:
+    async def _handle_missed(self, missed: MissedFires, lease: SeatLease) -> Exception | None:
         """Deal with fires that are too late to start. Return the last error, if any.
 
         A fire that has a dispatch was begun by an earlier check, so it is finished. The others are
@@ -208,7 +210,7 @@ class Scheduler:
 
     async def _record(self, event: Event) -> None:
         """Publish an event and wait for it: a fire is not done until its event is stored."""
-        await self._queue.publish(topics.event(event.type), event, within_s=PUBLISH_S)
+        await self._queue.publish(topics.event(event.type), event, within_s=PUBLISH_TIMEOUT_S)
 
     def _require_lease(self, lease: SeatLease) -> None:
         if not lease.may_start(self._clock.monotonic()):

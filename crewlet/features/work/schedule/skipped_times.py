@@ -17,7 +17,7 @@ from crewlet.features.work.schedule.events import time_of
 from crewlet.features.work.schedule.stale import WaitingFire
 from crewlet.turns.contract.turn import Turn
 
-LISTED: Final = 24
+MAX_LISTED_TIMES: Final = 24
 """The most times that are listed one by one. Of more, a model reads the first and the last."""
 
 SKIPPED: Final = StoreTable[Any](
@@ -37,7 +37,7 @@ async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire, began: da
     first, *rest = sorted(labels, key=time_of)
     began = min(began, await first_skip(store, later) or began)
     await SKIPPED.put(store, _first_skip_key(later), began, check=False)
-    await SKIPPED.put(store, later_key, [first, *rest[-LISTED:]], check=False)
+    await SKIPPED.put(store, later_key, [first, *rest[-MAX_LISTED_TIMES:]], check=False)
 
 
 async def first_skip(store: Store, fire: WaitingFire) -> datetime | None:
@@ -57,7 +57,11 @@ async def with_skipped_times(store: Store, turn: Turn) -> Turn:
 
 
 def _notice(labels: Sequence[str]) -> str:
-    times = ", ".join(labels) if len(labels) <= LISTED else f"from {labels[0]} to {labels[-1]}"
+    times = (
+        ", ".join(labels)
+        if len(labels) <= MAX_LISTED_TIMES
+        else f"from {labels[0]} to {labels[-1]}"
+    )
     return (
         f"[These earlier times of this schedule were skipped: {times}. "
         "If the task is about a period, cover theirs too.]"

@@ -74,7 +74,7 @@ def is_same_day(later: WaitingFire, fire: WaitingFire) -> bool:
     return later.at.astimezone(zone).date() == fire.at.astimezone(zone).date()
 
 
-def pass_start(
+def skip_series_start(
     later: WaitingFire, first_skip: datetime | None, now: datetime, outage: Outage | None
 ) -> datetime | None:
     """Return when the current series of skips began, or None if the task must not be skipped.

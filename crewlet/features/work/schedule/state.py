@@ -46,11 +46,11 @@ class ScheduleState(Struct, frozen=True, kw_only=True):
     looked: datetime
     entries: Mapping[str, EntryState] = field(default_factory=dict)
 
-    def taken_up(self, entries: Sequence[Schedule], now: datetime) -> ScheduleState:
+    def with_schedules(self, entries: Sequence[Schedule], now: datetime) -> ScheduleState:
         """Return the state for these schedules. One with new times is active from `now`."""
         states = {
             entry.id: structs.replace(
-                _known(self.entries.get(entry.id), now), traits=traits_of(entry)
+                _stored_or_new(self.entries.get(entry.id), now), traits=traits_of(entry)
             )
             for entry in self.identified(entries)
         }
@@ -60,8 +60,8 @@ class ScheduleState(Struct, frozen=True, kw_only=True):
         """Return the file's schedules with the ids that they have in this state."""
         return identified(entries, {id: one.traits for id, one in self.entries.items()})
 
-    def standing(self, entries: Sequence[Schedule]) -> list[ActiveEntry]:
-        """Pair each schedule with the time since which it is active. Call `taken_up` first."""
+    def active_entries(self, entries: Sequence[Schedule]) -> list[ActiveEntry]:
+        """Pair each schedule with the time since which it is active, after `with_schedules`."""
         return [ActiveEntry(one, self.entries[one.id].since) for one in self.identified(entries)]
 
     def after(
@@ -107,7 +107,7 @@ class ScheduleStateStore:
         self._revision = await STATE.write(self._store, "", state, self._revision)
 
 
-def _known(known: EntryState | None, now: datetime) -> EntryState:
+def _stored_or_new(known: EntryState | None, now: datetime) -> EntryState:
     """Return an entry's stored state, or for a new entry one that is active from `now`."""
     if known is None:
         return EntryState(since=now)

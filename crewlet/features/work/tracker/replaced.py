@@ -42,10 +42,10 @@ def _replaced(item: Detail, edits: Sequence[Entry]) -> Iterator[str]:
 
 async def _edits(logs: StateLogService, key: str) -> list[Entry]:
     edits: list[Entry] = []
-    asked = ItemHistory(key=key, limit=PAGE, whole=True)
+    query = ItemHistory(key=key, limit=PAGE, whole=True)
     while True:
-        page = (await logs.read(HISTORY, asked, surface="rest")).value
+        page = (await logs.read(HISTORY, query, surface="rest")).value
         edits += (one for one in page.changes if one.field in ("title", "body"))
         if not page.more:
             return edits
-        asked = ItemHistory(key=key, since=page.next or "", limit=PAGE, whole=True)
+        query = ItemHistory(key=key, since=page.next or "", limit=PAGE, whole=True)

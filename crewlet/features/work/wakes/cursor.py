@@ -40,7 +40,7 @@ CURSORS: Final = StoreTable(
 
 
 async def read_cursor(store: Store, domain: str) -> Offset:
-    """Return the mark up to which all wakes are published. Raises StoreUnavailable."""
+    """Return the position up to which all wakes are published. Raises StoreUnavailable."""
     return (await CURSORS.get(store, domain) or _Row()).through
 
 

@@ -50,14 +50,14 @@ They cannot be stored with the record's wakes, which must be equal in all releas
 type Listener = Callable[[Delivery], Awaitable[None]]
 """Gets each delivery at least once, also one for no seat. If it raises, the feed tries again."""
 
-BATCH: Final = 64
+BATCH_SIZE: Final = 64
 
-RETAINED_FOR: Final = timedelta(hours=1)
+MAX_UNAPPLIED_WAIT: Final = timedelta(hours=1)
 """How long after its append a record that this node cannot apply holds back later wakes."""
 
-AGAIN_S: Final = 1.0
+RETRY_S: Final = 1.0
 
-SAVE_S: Final = 15.0
+SAVE_CURSOR_S: Final = 15.0
 """How long the stored cursor may stay behind records that woke no seat."""
 
 log = structlog.get_logger(__name__)
@@ -96,7 +96,7 @@ class WakeFeed:
         self._store = store
         self._clock = clock
         self._published = published
-        self._through: Offset = NEVER
+        self._published_through: Offset = NEVER
         self._reported: Position | None = None
 
     def chore(self, lease: SeatLease) -> Chore:
@@ -108,29 +108,31 @@ class WakeFeed:
                 await self._follow(lease, cursor)
             await asyncio.Event().wait()  # the singleton is about to be stopped
 
-        return Chore(f"{self.name}-wakes", publish, AGAIN_S, is_endless=True)
+        return Chore(f"{self.name}-wakes", publish, RETRY_S, is_endless=True)
 
     async def has_published_all(self) -> bool:
         """Whether this node's feed has passed the last record of its copy."""
-        return self.replica is None or not (await self.replica.wakes(self._through, 1)).rows
+        return (
+            self.replica is None or not (await self.replica.wakes(self._published_through, 1)).rows
+        )
 
     async def _follow(self, lease: SeatLease, cursor: Cursor) -> None:
         """Publish batches as records arrive, while this node has a copy.
 
-        The cursor is saved at once after a delivery, and otherwise within SAVE_S.
+        The cursor is saved at once after a delivery, and otherwise within SAVE_CURSOR_S.
         """
         while self.replica is None:
             self.changed.clear()
             await self.changed.wait()
-        self._through = saved = await cursor.advance()
+        self._published_through = saved = await cursor.advance()
         saved_at = self._clock.monotonic()
         while (replica := self.replica) is not None:
             self.changed.clear()
             sent, wait_s = await self._publish_batch(replica, lease)
-            if self._through != saved:
-                left_s = saved_at + SAVE_S - self._clock.monotonic()
+            if self._published_through != saved:
+                left_s = saved_at + SAVE_CURSOR_S - self._clock.monotonic()
                 if sent or left_s <= 0:
-                    self._through = saved = await cursor.advance(self._through)
+                    self._published_through = saved = await cursor.advance(self._published_through)
                     saved_at = self._clock.monotonic()
                 else:
                     wait_s = left_s if wait_s is None else min(wait_s, left_s)
@@ -146,14 +148,14 @@ class WakeFeed:
         """
         if not replica.health().following:
             # A restored broker has an older cursor and ledger, so seats would hear wakes twice.
-            return False, AGAIN_S
-        page = await replica.wakes(self._through, BATCH)
+            return False, RETRY_S
+        page = await replica.wakes(self._published_through, BATCH_SIZE)
         sent = False
         retained = page.first_retained
         ready = [row for row in page.rows if retained is None or row.position < retained]
         for row in ready:
             if not lease.may_settle(self._clock.monotonic()):
-                return sent, AGAIN_S
+                return sent, RETRY_S
             delivery = await self._delivery_of(replica, row)
             for listener in self.listeners:
                 await listener(delivery)
@@ -162,19 +164,19 @@ class WakeFeed:
                 if isinstance(result := self._published(delivery), Awaitable):
                     await result
                 sent = True
-            self._through = row.position.offset
-        if len(ready) == BATCH:
+            self._published_through = row.position.offset
+        if len(ready) == BATCH_SIZE:
             return sent, 0.0
         if retained is None:
-            self._through = max(self._through, page.position.offset)
+            self._published_through = max(self._published_through, page.position.offset)
             return sent, None
         appended = moment(page.retained_at_us)
-        if (left_s := (appended + RETAINED_FOR - self._clock.now()).total_seconds()) > 0:
+        if (left_s := (appended + MAX_UNAPPLIED_WAIT - self._clock.now()).total_seconds()) > 0:
             self._report_held(retained, left_s)
-            return sent, max(left_s, AGAIN_S)
+            return sent, max(left_s, RETRY_S)
         # The router makes this delivery, which has no changes, a dead letter that can be replayed.
         await self._publish(Delivery(position=str(retained)), appended)
-        self._through = retained.offset
+        self._published_through = retained.offset
         return True, 0.0
 
     async def _delivery_of(self, replica: Replica, row: StoredWakes) -> Delivery:

@@ -27,7 +27,7 @@ from crewlet.sources.native import FOLLOWED, UNBLOCKED, Change, Delivery
 MAX_WAITING: Final = 1000
 
 RESEND_S: Final = 60.0
-RESENDS: Final = 600
+MAX_RESENDS: Final = 600
 """How often a notice that has reached no person is tried again: for ten hours, one night."""
 
 NOTICES: Final = StoreTable[tuple[Delivery, Change, str] | None](
@@ -131,7 +131,7 @@ class PeopleNotices:
                 self._resending.start(self._resend(delivery, change, handle), name="notice")
 
     async def _resend(self, delivery: Delivery, change: Change, handle: str) -> None:
-        for _ in range(RESENDS):
+        for _ in range(MAX_RESENDS):
             await asyncio.sleep(RESEND_S)
             errors = await self._send(delivery, change, handle)
             if not (errors and all(errors)):

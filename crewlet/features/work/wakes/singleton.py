@@ -25,7 +25,7 @@ from crewlet.storage.statelog.service import StateLogService
 if TYPE_CHECKING:
     from crewlet.storage.statelog.copy.replica import Replica
 
-CHECK_S: Final = 15.0
+CHECK_COPIES_S: Final = 15.0
 """A copy that does not follow its log at two checks in a row makes the singleton move."""
 
 log = structlog.get_logger(__name__)
@@ -65,7 +65,9 @@ class WakeSingleton:
         async with asyncio.TaskGroup() as group:
             for chore in (*feeds, *others):
                 group.create_task(chores.run(chore))
-            await chores.run(Chore("stuck-wakes", self._check_copies, CHECK_S, first_s=CHECK_S))
+            await chores.run(
+                Chore("stuck-wakes", self._check_copies, CHECK_COPIES_S, first_s=CHECK_COPIES_S)
+            )
 
     def amend_with(self, source: str, amend: Amend) -> None:
         self._feeds[source].amend = amend

@@ -260,5 +260,5 @@ def test_notify_hears_of_open_proposals_once_a_day(monkeypatch):
         assert "dev proposes 1 lesson" in notice["text"] and "STRANGE" not in str(notice)
 
     monkeypatch.setattr(Notifier, "_run_command", run_command)
-    monkeypatch.setattr("crewlet.features.knowledge.learning.reminder.LOOK_S", 10.0)
+    monkeypatch.setattr("crewlet.features.knowledge.learning.reminder.CHECK_EVERY_S", 10.0)
     attend(test, REVIEWED + "notify: {command: [tell]}\n")

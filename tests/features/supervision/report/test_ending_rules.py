@@ -6,7 +6,7 @@ import pytest
 from msgspec import defstruct
 
 from crewlet.events import Event, Trace, types
-from crewlet.features.outbound.unanswered import asks
+from crewlet.features.outbound.unanswered import expects_answer
 from crewlet.features.supervision.report.endings import row_of, start_of, unfinished_kind
 from crewlet.framework.unfinished import Start, Tally, UnfinishedTask, mended, with_task
 from crewlet.turn import Abandon, Ack, Nak, Suspend
@@ -72,12 +72,12 @@ def test_what_has_started_a_turn(first, start):
 def test_who_expects_an_answer():
     def expects(why):
         one = event(types.EXTERNAL_NOTIFICATION, why=why)
-        return asks(one, from_agent=False), asks(one, from_agent=True)
+        return expects_answer(one, from_agent=False), expects_answer(one, from_agent=True)
 
     assert expects("addressed") == (True, True)
     assert expects("route") == (True, False)
     assert expects("follower") == (False, False)
-    assert asks(event(types.A2A_MESSAGE), from_agent=True)
+    assert expects_answer(event(types.A2A_MESSAGE), from_agent=True)
 
 
 def task(minute, way="schedule", how="gave_up", branch=""):

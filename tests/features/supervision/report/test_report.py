@@ -232,7 +232,7 @@ def test_a_sent_report_waits_some_minutes_for_a_missing_part(monkeypatch, outage
 
 @pytest.mark.parametrize("closed_s", [-0.5, 0.5])
 def test_an_item_that_closes_as_a_report_is_due_is_sent_once_with_its_check(monkeypatch, closed_s):
-    done = Reader._done
+    done = Reader._read_closed_items
 
     async def slowly(self):
         await sleep(0.7)
@@ -248,7 +248,7 @@ def test_an_item_that_closes_as_a_report_is_due_is_sent_once_with_its_check(monk
         sent = "".join(one.partition("Done")[2] for one in night.texts("report"))
         assert sent.count("ENG-1") == sent.count("ENG-1 Fix it: merged") == 1
 
-    monkeypatch.setattr(Reader, "_done", slowly)
+    monkeypatch.setattr(Reader, "_read_closed_items", slowly)
     play(test, more=EVERY_FIVE)
 
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from crewlet.company.cron import instants
 from crewlet.company.schedule_entry import Schedule
 from crewlet.features.work.schedule.fires import (
-    MOST_MISSED,
+    MAX_MISSED,
     ActiveEntry,
     Agenda,
     Fire,
@@ -86,7 +86,7 @@ def test_missed_fires_are_counted_up_to_a_limit() -> None:
     found = check(entry("* * * * *"), at("9:00", 1), at("9:00", 1) + timedelta(days=20))
     [missed] = found.missed
     assert missed.more and len(found.due) == 1
-    assert len(missed.fires) == MOST_MISSED and found.due[0].at == at("9:00", 21)
+    assert len(missed.fires) == MAX_MISSED and found.due[0].at == at("9:00", 21)
 
 
 def test_jitter_is_the_same_each_time_and_moves_the_fire_not_its_label() -> None:

@@ -80,7 +80,7 @@ def test_a_running_turn_leaves_the_earlier_result_and_an_unread_one_is_named(mon
         assert (len(night.turns), await last(night)) == (2, [("abandon", "no disk")])
         await sleep(35)  # the second has ended, and the third fire is not yet due
         assert await last(night) == [("ack", "x" * 2000 + " [3000 more characters]")]
-        monkeypatch.setattr(results, "MOST_READ", 0)
+        monkeypatch.setattr(results, "MAX_RESULTS", 0)
         assert not (await night.first.one("schedule.ls"))["results_complete"]
 
     play(test, company=scheduled(entry(), seats=("Code",)))

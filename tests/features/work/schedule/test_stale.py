@@ -142,7 +142,7 @@ def test_a_task_that_was_tried_replaces_no_other(monkeypatch):
         await resume(night)
         assert times(night) == ["00:01", "00:02"]
 
-    monkeypatch.setattr(guard, "_logged", logged)
+    monkeypatch.setattr(guard, "_logged_rows", logged)
     play(test, company=scheduled(entry()))
 
 

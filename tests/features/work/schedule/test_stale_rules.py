@@ -9,7 +9,12 @@ from crewlet.company.schedule_entry import Schedule
 from crewlet.features.work.schedule import events
 from crewlet.features.work.schedule.dispatches import Dispatch, key_of
 from crewlet.features.work.schedule.fires import ActiveEntry, Fire
-from crewlet.features.work.schedule.stale import follows, is_same_day, pass_start, waiting_fire
+from crewlet.features.work.schedule.stale import (
+    follows,
+    is_same_day,
+    skip_series_start,
+    waiting_fire,
+)
 from crewlet.turns.outages.rules import Outage
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(2021)]
@@ -102,4 +107,4 @@ def test_a_row_of_skips_ends_at_the_tasks_that_waited_at_its_first(first_skip, o
 
     outage = outage_since and Outage(since=at(outage_since), reason="down", at=at(89), wait_s=5)
     later = waiting(POLL, [old()], hours=1)
-    assert pass_start(later, at(first_skip), at(90), outage) == at(began)
+    assert skip_series_start(later, at(first_skip), at(90), outage) == at(began)

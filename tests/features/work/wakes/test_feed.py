@@ -47,7 +47,7 @@ def test_a_successor_that_publishes_again_starts_no_second_turn() -> None:
 
 
 def test_a_backlog_is_published_in_order_and_the_cursor_passes_silent_records(monkeypatch) -> None:
-    monkeypatch.setattr(feed, "BATCH", 2)
+    monkeypatch.setattr(feed, "BATCH_SIZE", 2)
 
     async def test(scene) -> None:
         node = scene.first.node
@@ -60,14 +60,14 @@ def test_a_backlog_is_published_in_order_and_the_cursor_passes_silent_records(mo
         await asyncio.sleep(10)
         bodies = [event.body[-1] for turn in scene.turns for event in turn.events]
         assert bodies[1:] == ["0", "1", "2", "3"]
-        silent = await scene.set(by=seat("dev"), state="doing", wait_s=feed.SAVE_S + 1)
+        silent = await scene.set(by=seat("dev"), state="doing", wait_s=feed.SAVE_CURSOR_S + 1)
         assert await read_cursor(node.broker.store, "tracker") == silent.position.offset
 
     in_scene(test)
 
 
 def test_a_retained_record_holds_the_cursor_and_then_becomes_a_dead_letter(monkeypatch) -> None:
-    monkeypatch.setattr(feed, "RETAINED_FOR", timedelta(seconds=30))
+    monkeypatch.setattr(feed, "MAX_UNAPPLIED_WAIT", timedelta(seconds=30))
 
     async def test(scene) -> None:
         first = await scene.new(by=seat("dev"), assignee="dev")

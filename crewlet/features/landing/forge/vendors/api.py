@@ -12,7 +12,7 @@ import httpx2
 from actors.ports import Clock
 from crewlet.agents.workspaces.credentials import with_token_advice
 from crewlet.company.sections.forge import Address
-from crewlet.features.outbound.api import MAX_BYTES, REQUEST_S, VendorApi, open_client
+from crewlet.features.outbound.api import MAX_BYTES, REQUEST_TIMEOUT_S, VendorApi, open_client
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.sources import fields
 
@@ -215,7 +215,7 @@ async def _end_of(url: str) -> bytes:
     end = b""
     try:
         async with (
-            asyncio.timeout(REQUEST_S),
+            asyncio.timeout(REQUEST_TIMEOUT_S),
             open_client(url) as http,
             http.stream("GET", url) as response,
         ):

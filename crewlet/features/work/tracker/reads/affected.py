@@ -40,7 +40,7 @@ class Affected(Struct, frozen=True):
 
 
 def _affected(tables: Tables, args: Since) -> Affected:
-    """A ancestry has an item, its goals, its parts, its blockers, and the texts that name those."""
+    """An ancestry has an item, its goals, parts and blockers, and the texts that name those."""
     [(last,)] = tables.all("SELECT coalesce(max(position), 0) FROM history", ())
     if last == args.position:
         return Affected(last)
@@ -48,10 +48,12 @@ def _affected(tables: Tables, args: Since) -> Affected:
     if not 0 < len(rows) <= MAX_CHANGES or any(_relinks(*row[1:3]) for row in rows):
         return Affected(last, is_all=True)
     changed = {item for item, *_ in rows}
-    named = (find(tables, key.upper()) for *_, text in rows for key in set(KEY.findall(text or "")))
+    mentioned = (
+        find(tables, key.upper()) for *_, text in rows for key in set(KEY.findall(text or ""))
+    )
     ids: set[str] = set()
-    above = [*changed, *(item.id for item in named if item)]
-    for id in dict.fromkeys(above):
+    starting_ids = [*changed, *(item.id for item in mentioned if item)]
+    for id in dict.fromkeys(starting_ids):
         while id and id not in ids:
             ids.add(id)
             id = by_id(tables, id).parent

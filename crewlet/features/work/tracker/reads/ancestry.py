@@ -3,8 +3,9 @@
 The node reads this before a merge, to find a person's objection, or a blocker that an agent has
 closed or removed. The queries here only collect those facts; `landing.checks.lineage` judges them.
 
-Each change of an item is an `Act`, with its position in the tracker's log. An act with a `turn`
-was made in an agent's turn. People's acts have none.
+A parent item is called a goal, and its children are its parts, as in the user's guide. Each change
+of an item is an `Act`, with its position in the tracker's log. An act with a `turn` was made in an
+agent's turn. People's acts have none.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -178,7 +179,7 @@ class Ancestry(Struct, frozen=True):
 
 
 class Names(Arguments, kw_only=True):
-    """The keys of items for TRAILS, their ids for LAST_ACT, or the ids of turns for OPEN_WRITES."""
+    """Item keys for ANCESTRIES, item ids for LAST_ACT, or turn ids for OPEN_WRITES."""
 
     names: tuple[str, ...] = ()
 
@@ -197,7 +198,7 @@ def _ancestry_of(tables: Tables, items: list[Item]) -> Ancestry:
     parts = _Parts(tables)
     for item in items:  # it grows
         if item.id not in found:
-            found[item.id] = traced = _traced(tables, item, parts)
+            found[item.id] = traced = _read_item(tables, item, parts)
             items += (by_id(tables, one.goal) for one in traced.goals if one.goal not in found)
     ids = {*found, *(part.id for one in found.values() for part in one.parts)}
     since = min((one.opened for one in items), default=0)
@@ -268,17 +269,23 @@ class _Parts:
 
     def _part(self, item: Item) -> Part:
         tables, id = self._tables, item.id
-        closing = None if item.open else _acts(tables, id, "field IN ('created', 'state')")[-1]
+        closing = (
+            None if item.open else _history_where(tables, id, "field IN ('created', 'state')")[-1]
+        )
         comments = []
         if closing is not None and not closing.turn:
-            worked = _acts(tables, id, f"turn != '' AND position < {closing.position}")
-            changes = _changes(tables, id, worked[-1].position if worked else closing.position - 1)
+            turn_changes = _history_where(
+                tables, id, f"turn != '' AND position < {closing.position}"
+            )
+            changes = _changes(
+                tables, id, turn_changes[-1].position if turn_changes else closing.position - 1
+            )
             comments = [one for one in changes if one.text and one.act.by == closing.by]
         return Part(id, item.key, item.assignee, closing, tuple(comments), _undo(tables, id))
 
 
 def _undo(tables: Tables, id: str) -> Act | None:
-    return next(reversed(_acts(tables, id, "field = 'undo'")), None)
+    return next(reversed(_history_where(tables, id, "field = 'undo'")), None)
 
 
 def _goals(tables: Tables, item: Item, acts: Sequence[Act]) -> tuple[tuple[Membership, ...], str]:
@@ -300,21 +307,21 @@ def _goals(tables: Tables, item: Item, acts: Sequence[Act]) -> tuple[tuple[Membe
     return tuple(reversed(goals)), purged
 
 
-def _traced(tables: Tables, item: Item, parts: _Parts) -> TracedItem:
+def _read_item(tables: Tables, item: Item, parts: _Parts) -> TracedItem:
     # One query serves most fields, because a list of 500 items reads as many ancestries.
-    acts = _acts(
+    acts = _history_where(
         tables, item.id, "field IN ('created', 'state', 'assignee', 'parent', 'blocked_by')"
     )
     goals, purged_goal = _goals(tables, item, [one for one in acts if one.field == "parent"])
     filing = acts[0]
-    paid_by = (
+    charged_item_sql = (
         "SELECT key FROM cost JOIN item ON id = item WHERE turn = ? AND id != ? AND opened < ?"
     )
-    filed_on = filing.turn and tables.one(paid_by, (filing.turn, item.id, item.opened))
+    filed_on = filing.turn and tables.one(charged_item_sql, (filing.turn, item.id, item.opened))
     closings = [one for one in acts if one.field == "state" and one.new in ("done", "dropped")]
     changes = _changes(tables, item.id, item.opened)
     since = closings[-1].position if closings and item.open else item.opened
-    writes = _acts(tables, item.id, f"{_IS_WRITE} AND position > {since}")
+    writes = _history_where(tables, item.id, f"{_IS_WRITE} AND position > {since}")
     first_writes = [*{one.turn: one for one in reversed(writes)}.values()]
     # The node notes a yes on a goal in a comment, whose `turn` is GOAL_YES and the yes's position.
     notes = tables.all(
@@ -348,7 +355,7 @@ def _traced(tables: Tables, item: Item, parts: _Parts) -> TracedItem:
     )
 
 
-def _acts(tables: Tables, id: str, where: str) -> list[Act]:
+def _history_where(tables: Tables, id: str, where: str) -> list[Act]:
     sql = f"SELECT {_ACT} FROM history WHERE item = ? AND {where} ORDER BY position, n"
     return [Act(moment(at_us), *rest) for at_us, *rest in tables.all(sql, (id,))]
 
@@ -395,9 +402,9 @@ def _blockers(
                 if is_link and not act.turn:
                     by_people.add(blocker.id)
     for id, blocker in blockers.items():
-        states = _acts(tables, blocker.id, "field IN ('created', 'state')")
+        states = _history_where(tables, blocker.id, "field IN ('created', 'state')")
         reopenings = [one for one in states if not one.turn and one.old in ("done", "dropped")]
-        assigned_by_people = _acts(tables, blocker.id, "field = 'assignee' AND turn = ''")
+        assigned_by_people = _history_where(tables, blocker.id, "field = 'assignee' AND turn = ''")
         yield Blocking(
             key=blocker.key,
             is_persons=id in by_people or bool(reopenings),
@@ -418,7 +425,7 @@ def _is_part(tables: Tables, item: Item, goal: Item, position: int) -> bool:
         return by_id(tables, one.parent) if one.parent else None
 
     def parent_without_moves(one: Item) -> Item | None:
-        moves = reversed(_acts(tables, one.id, "field = 'parent'"))
+        moves = reversed(_history_where(tables, one.id, "field = 'parent'"))
         undone = list(takewhile(lambda act: act.turn and act.position > position, moves))
         if not undone:
             return parent_now(one)
@@ -458,16 +465,16 @@ def _scope(tables: Tables, args: OneItem) -> tuple[str, ...]:
     return paths_of_key(tables, args.key)
 
 
-def _all(tables: Tables, args: Names) -> tuple[str, ...]:
+def _whole_tracker(tables: Tables, args: Names) -> tuple[str, ...]:
     """Return the empty scope, which means the whole tracker."""
     return ()
 
 
 ANCESTRY: Final = Question(NAME, "trail", OneItem, Ancestry, _scope, _ancestry, point=True)
-LAST_ACT: Final = Question(NAME, "last_act", Names, int, _all, _last_act)
-ANCESTRIES: Final = Question(NAME, "trails", Names, Ancestry, _all, _ancestries)
-OPEN_ITEMS: Final = Question(NAME, "open_items", Names, list[str], _all, _open_items)
-OPEN_WRITES: Final = Question(NAME, "open_writes", Names, list[str], _all, _open_writes)
+LAST_ACT: Final = Question(NAME, "last_act", Names, int, _whole_tracker, _last_act)
+ANCESTRIES: Final = Question(NAME, "trails", Names, Ancestry, _whole_tracker, _ancestries)
+OPEN_ITEMS: Final = Question(NAME, "open_items", Names, list[str], _whole_tracker, _open_items)
+OPEN_WRITES: Final = Question(NAME, "open_writes", Names, list[str], _whole_tracker, _open_writes)
 ANCESTRY_QUESTIONS: Final = (ANCESTRY, ANCESTRIES, LAST_ACT, OPEN_ITEMS, OPEN_WRITES)
 
 

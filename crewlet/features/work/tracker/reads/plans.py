@@ -35,7 +35,8 @@ class WaitingPlan(Struct, frozen=True, kw_only=True):
     """A plan with items that wait for a yes.
 
     - `items` are those items. They include the goal until it has begun.
-    - `stage` is the step that says whose move it is, and `steps` has that and all later ones.
+    - `stage` is the latest step that says whether an agent or a person must act next, and `steps`
+      has that and all later ones.
     - `text` is what an agent has proposed, in a turn of the seat `stage.by`.
     """
 
@@ -81,8 +82,8 @@ def _waiting(tables: Tables, args: Arguments) -> WaitingPlans:
         "SELECT DISTINCT value FROM tag CROSS JOIN item ON id = tag.item WHERE kind = ? AND open",
         (plans.WAITS,),
     )
-    goals = filter(None, (item_with(tables, id) for (id,) in rows))
-    return WaitingPlans([_plan(tables, goal) for goal in goals if goal.state != "dropped"])
+    plan_goals = filter(None, (item_with(tables, id) for (id,) in rows))
+    return WaitingPlans([_plan(tables, goal) for goal in plan_goals if goal.state != "dropped"])
 
 
 def _plan(tables: Tables, goal: Item) -> WaitingPlan:

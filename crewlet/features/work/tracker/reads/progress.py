@@ -126,10 +126,10 @@ class Among(Arguments, kw_only=True):
 def _open_among(tables: Tables, args: Among) -> OpenItems:
     """Return those of the items with these keys that are open."""
     items = (find(tables, key) for key in args.keys[:MAX_OPEN])
-    return OpenItems([_progress(tables, item) for item in items if item and item.open])
+    return OpenItems([_open_item(tables, item) for item in items if item and item.open])
 
 
-def _open(tables: Tables, args: Arguments) -> OpenItems:
+def _open_items(tables: Tables, args: Arguments) -> OpenItems:
     """Return up to MAX_OPEN items that are open, or have an open question.
 
     If there are more, those in review or with a question are kept first, and an old backlog goes.
@@ -140,10 +140,10 @@ def _open(tables: Tables, args: Arguments) -> OpenItems:
     )
     items = sorted((Item(*row[1:]) for row in rows), key=lambda item: (item.rank, item.opened))
     omitted = rows[0][0] - len(rows) if rows else 0
-    return OpenItems([_progress(tables, item) for item in items], omitted)
+    return OpenItems([_open_item(tables, item) for item in items], omitted)
 
 
-def _progress(tables: Tables, item: Item) -> OpenItem:
+def _open_item(tables: Tables, item: Item) -> OpenItem:
     """Read what bears on an open item: its parts, questions, last activity and reminders."""
     item_id = (item.id,)
     parts = "SELECT key FROM item WHERE parent = ? AND parent != '' AND open ORDER BY opened"
@@ -184,7 +184,7 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
     )
 
 
-def _closed(tables: Tables, args: Since) -> ClosedItems:
+def _closed_items(tables: Tables, args: Since) -> ClosedItems:
     """Return the latest MAX_CLOSED items that were closed since the given time, oldest first."""
     rows = tables.all(
         f"""SELECT count(*) OVER (), id, key, title, state, assignee, opened_by,
@@ -237,8 +237,8 @@ def _last_answer(tables: Tables, id: str, assignee: str) -> str:
     return text if len(text) <= MAX_ANSWER_CHARS else f"{text[:half]} […] {text[-half:]}"
 
 
-OPEN: Final = Question(NAME, "open", Arguments, OpenItems, lambda tables, args: (), _open)
+OPEN: Final = Question(NAME, "open", Arguments, OpenItems, lambda tables, args: (), _open_items)
 OPEN_AMONG: Final = Question(
     NAME, "open_among", Among, OpenItems, lambda tables, args: (), _open_among
 )
-CLOSED: Final = Question(NAME, "closed", Since, ClosedItems, lambda tables, args: (), _closed)
+CLOSED: Final = Question(NAME, "closed", Since, ClosedItems, lambda tables, args: (), _closed_items)

@@ -54,17 +54,19 @@ class Undoable(Struct, frozen=True):
 
 def undone_of(tables: Tables, item_id: str) -> Undone | None:
     """Return the undo that has taken the item's work out, unless work has merged since."""
-    found = None
-    asked = ("", "")
+    undone = None
+    requester_and_reason = ("", "")
     for step, by, at_us, old, new in tables.all(_STEPS, (item_id,)):
         if step == UNDO:
-            asked = (by, new)
+            requester_and_reason = (by, new)
         elif step == UNDONE:
-            merges = (*(found.merges if found else ()), *old.split())
-            found = Undone(asked[0], time_text(at_us), asked[1], new, merges)
+            merges = (*(undone.merges if undone else ()), *old.split())
+            undone = Undone(
+                requester_and_reason[0], time_text(at_us), requester_and_reason[1], new, merges
+            )
         else:
-            found = None
-    return found
+            undone = None
+    return undone
 
 
 def _undone_merges(steps: list[Row]) -> frozenset[str]:

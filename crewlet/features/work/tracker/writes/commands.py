@@ -130,15 +130,15 @@ def _create_scope(tables: Tables, args: CreateItem) -> tuple[str, ...]:
     return (keys_path(_project_of(tables, args) or "_"), *named)
 
 
-def _create(tables: Tables, args: CreateItem, deciding: WriteContext) -> Draft:
+def _create(tables: Tables, args: CreateItem, context: WriteContext) -> Draft:
     """Draft the record of a new item. Its id derives from the operation id."""
     parents = [by_key(tables, args.parent)] if args.parent else []
     blockers = [by_key(tables, key) for key in args.blocked_by]
     if not (project := _project_of(tables, args)):
         raise Rejected("unknown_project", "say in which `project` the item belongs")
-    item_id = hashlib.sha256(deciding.op_id.encode()).hexdigest()[:20]
+    item_id = hashlib.sha256(context.op_id.encode()).hexdigest()[:20]
     tags = {"labels": args.labels, "followers": args.followers, "references": args.references}
-    if deciding.by.outsider:
+    if context.by.outsider:
         tags[FILED_FOR] = ("an outsider",)
     question = CommentRecord(
         item=item_id, text=args.question or args.title, ask=args.ask or "", options=args.options
@@ -146,7 +146,7 @@ def _create(tables: Tables, args: CreateItem, deciding: WriteContext) -> Draft:
     plan: PlanEdit | None = PlanEdit(of=item_id, step=plans.ASKED)
     if not args.plan:
         parent = parents[0] if parents else None
-        plan = planning.for_new_item(tables, parent, args.state, deciding.by, args.turns_plan)
+        plan = planning.for_new_item(tables, parent, args.state, context.by, args.turns_plan)
     record = ItemRecord(
         item=item_id,
         create=True,
@@ -176,7 +176,7 @@ def _update_scope(tables: Tables, args: UpdateItem) -> tuple[str, ...]:
     return _paths_of_keys(tables, keys)
 
 
-def _update(tables: Tables, args: UpdateItem, deciding: WriteContext) -> Draft | Unchanged:
+def _update(tables: Tables, args: UpdateItem, context: WriteContext) -> Draft | Unchanged:
     """Draft a record with the fields that differ, or return `Unchanged` if none does.
 
     Its scope has the item and each item that the change touches: blockers, parents, and for a new
@@ -184,9 +184,9 @@ def _update(tables: Tables, args: UpdateItem, deciding: WriteContext) -> Draft |
     """
     item = by_key(tables, args.key)
     check_version(item, args.if_match)
-    changed = _changed_fields(tables, item, args, deciding)
+    changed = _changed_fields(tables, item, args, context)
     if args.by_model and not changed.keys().isdisjoint(("state", "assignee")):
-        check_not_overruled(tables, item, deciding.by.seat)
+        check_not_overruled(tables, item, context.by.seat)
     if args.hold:
         changed["hold"] = args.hold
     added, removed = _changed_blockers(tables, item, args)
@@ -197,13 +197,13 @@ def _update(tables: Tables, args: UpdateItem, deciding: WriteContext) -> Draft |
         changed["blocked_by"] = SetEdit(add=_ids(added), remove=_ids(removed))
         scope.append(BLOCKERS)
     new_tags = tags if _tags_differ(tables, item, tags) else {}
-    if plan := _step_of_plan(tables, item, args, changed | new_tags, deciding):
+    if plan := _step_of_plan(tables, item, args, changed | new_tags, context):
         changed["plan"] = plan
         related += [by_id(tables, one) for one in plan.parts]
     if not (changed or args.comment or new_tags):
         return Unchanged(result_of(item))
     if "parent" in changed:
-        if deciding.by.role == SEAT:
+        if context.by.role == SEAT:
             budgets.check_stays_covered(tables, item, changed["parent"])
         related += [by_id(tables, one) for one in (item.parent, changed["parent"]) if one]
         scope.append(PARENTS)
@@ -211,7 +211,7 @@ def _update(tables: Tables, args: UpdateItem, deciding: WriteContext) -> Draft |
         related += dependents_of(tables, item)
         if item.open and changed["state"] not in OPEN_STATES:
             parent_id = changed.get("parent", item.parent)
-            tags |= _parent_follows(tables, item, parent_id, tags, deciding)
+            tags |= _add_parent_assignee_as_follower(tables, item, parent_id, tags, context)
     if "project" in changed:
         scope += (f"{args.project}/{item.id}", keys_path(changed["project"]))
     record = ItemRecord(
@@ -222,23 +222,23 @@ def _update(tables: Tables, args: UpdateItem, deciding: WriteContext) -> Draft |
         comment=CommentRecord(item=item.id, text=args.comment) if args.comment else None,
         **changed,
     )
-    rests_on = [item, *added] if _rests_on_item(args) else []
-    return _draft(ITEM, item.id, record, [*scope, *paths_of(related)], rests_on)
+    version_checked = [item, *added] if _depends_on_version(args) else []
+    return _draft(ITEM, item.id, record, [*scope, *paths_of(related)], version_checked)
 
 
 def _step_of_plan(
-    tables: Tables, item: Item, args: UpdateItem, changed: dict[str, Any], deciding: WriteContext
+    tables: Tables, item: Item, args: UpdateItem, changed: dict[str, Any], context: WriteContext
 ) -> PlanEdit | None:
     """Return what the update does to a plan: by a person's `plan`, or by the `changed` fields."""
     if args.plan is not UNSET:
         state = changed.get("state", item.state)
         if step := planning.for_flag(tables, item, bool(args.plan), state):
             return step
-    return planning.for_change(tables, item, changed, deciding.by, args.turns_plan)
+    return planning.for_change(tables, item, changed, context.by, args.turns_plan)
 
 
-def _parent_follows(
-    tables: Tables, part: Item, parent_id: str, tags: dict[str, SetEdit], deciding: WriteContext
+def _add_parent_assignee_as_follower(
+    tables: Tables, part: Item, parent_id: str, tags: dict[str, SetEdit], context: WriteContext
 ) -> dict[str, SetEdit]:
     """Return an edit that makes the parent's assignee a follower of a part that is being closed.
 
@@ -248,29 +248,29 @@ def _parent_follows(
     """
     parent = by_id(tables, parent_id) if parent_id else None
     edit = tags.get("followers", SetEdit())
-    if parent is None or not parent.open or parent.assignee in ("", deciding.by.seat):
+    if parent is None or not parent.open or parent.assignee in ("", context.by.seat):
         return {}
     if len(edit.applied_to(tags_of(tables, part, "followers"))) >= MAX_ENTRIES:
         return {}
     return {"followers": structs.replace(edit, add=(*edit.add, parent.assignee))}
 
 
-def _rests_on_item(args: UpdateItem) -> bool:
+def _depends_on_version(args: UpdateItem) -> bool:
     """Whether the update depends on the item's present version.
 
     It does if it names any single field, even one that seemed to have the wanted value already,
     because that reading may have been stale.
     """
-    given = (args.state, args.assignee, args.title, args.body, args.priority, args.due)
+    values = (args.state, args.assignee, args.title, args.body, args.priority, args.due)
     linked = (args.parent, args.project, args.blocked_by, args.plan)
-    return args.take or any(value is not UNSET for value in (*given, *linked))
+    return args.take or any(value is not UNSET for value in (*values, *linked))
 
 
 def _changed_fields(
-    tables: Tables, item: Item, args: UpdateItem, deciding: WriteContext
+    tables: Tables, item: Item, args: UpdateItem, context: WriteContext
 ) -> dict[str, Any]:
     """Return the single fields that differ from the item's, in the form of the record."""
-    assignee = _taker(item, args, deciding) if args.take else args.assignee
+    assignee = _taker(item, args, context) if args.take else args.assignee
     parent = by_key(tables, args.parent).id if args.parent else args.parent
     pairs: dict[str, tuple[str | UnsetType | None, str]] = {
         "title": (args.title, item.title),
@@ -289,10 +289,10 @@ def _changed_fields(
     }
 
 
-def _taker(item: Item, args: UpdateItem, deciding: WriteContext) -> str:
+def _taker(item: Item, args: UpdateItem, context: WriteContext) -> str:
     """Return the author's seat, which takes the item. Raises Rejected if it may not."""
-    if not (seat := deciding.by.seat):
-        message = f"{deciding.by.name} has no seat and cannot take an item: name an assignee"
+    if not (seat := context.by.seat):
+        message = f"{context.by.name} has no seat and cannot take an item: name an assignee"
         raise Rejected("no_seat", message)
     if item.assignee not in ("", seat):
         raise taken(item)
@@ -310,11 +310,11 @@ def _changed_blockers(
         return [], []
     before = {one.id: one for one in blockers_of(tables, item)}
     wanted = {one.id: one for one in (by_key(tables, key) for key in edit.set or edit.add)}
-    gone = set(_ids(by_key(tables, key) for key in edit.remove))
+    removed_ids = set(_ids(by_key(tables, key) for key in edit.remove))
     if edit.set is not None:
-        gone = before.keys() - wanted.keys()
+        removed_ids = before.keys() - wanted.keys()
     added = [one for one in wanted.values() if one.id not in before]
-    return added, [one for one in before.values() if one.id in gone]
+    return added, [one for one in before.values() if one.id in removed_ids]
 
 
 def _tag_edits(args: UpdateItem) -> dict[str, SetEdit]:
@@ -322,8 +322,8 @@ def _tag_edits(args: UpdateItem) -> dict[str, SetEdit]:
 
     They do not depend on the item's version, so their effect is known only when they are applied.
     """
-    given = {"labels": args.labels, "followers": args.followers, "references": args.references}
-    edits = {kind: SetEdit(**structs.asdict(edit)) for kind, edit in given.items() if edit}
+    values = {"labels": args.labels, "followers": args.followers, "references": args.references}
+    edits = {kind: SetEdit(**structs.asdict(edit)) for kind, edit in values.items() if edit}
     if args.stopped:
         edits[STOPPED] = SetEdit(set=(args.stopped,))
     return edits if args.budget_usd is UNSET else edits | budgets.edit_for(args.budget_usd)
@@ -346,10 +346,10 @@ def _new_mentions(tables: Tables, item: Item, args: UpdateItem) -> tuple[str, ..
     return tuple(handle for handle in args.mentions if handle not in before)
 
 
-def _comment(tables: Tables, args: AddComment, deciding: WriteContext) -> Draft:
+def _comment(tables: Tables, args: AddComment, context: WriteContext) -> Draft:
     """Draft a comment, which may ask a question or answer an earlier one."""
     item = by_key(tables, args.key)
-    if args.ask and deciding.by.limited and not plans.waits(tables, item):
+    if args.ask and context.by.limited and not plans.waits(tables, item):
         why = f"{item.key} is no part of the plan, and this turn only plans"
         raise Rejected("plan_waits", f"{why}; ask on your own item, or with `a2a_ask`")
     record = CommentRecord(
@@ -362,15 +362,15 @@ def _comment(tables: Tables, args: AddComment, deciding: WriteContext) -> Draft:
         mentions=args.mentions,
     )
     if args.replies:
-        record = structs.replace(record, answers=only_question(tables, item, deciding.by.seat))
+        record = structs.replace(record, answers=only_question(tables, item, context.by.seat))
     if record.answers:
-        by = deciding.by
+        by = context.by
         must_choose = args.replies or by.role == SEAT or by.assistant or by.machine
         record = with_choice(tables, item, record, must_choose=must_choose)
     return _draft(COMMENT, item.id, record, item.paths, [])
 
 
-def _propose_plan(tables: Tables, args: ProposePlan, deciding: WriteContext) -> Draft:
+def _propose_plan(tables: Tables, args: ProposePlan, context: WriteContext) -> Draft:
     goal = by_key(tables, args.key)
     if not plans.waiting_in(tables, goal.id):
         raise Rejected("answered", f"no plan of {goal.key} waits")
@@ -378,12 +378,12 @@ def _propose_plan(tables: Tables, args: ProposePlan, deciding: WriteContext) -> 
     return _draft(ITEM, goal.id, ItemRecord(item=goal.id, plan=step), goal.paths, [goal])
 
 
-def _answer_plan(tables: Tables, args: AnswerPlan, deciding: WriteContext) -> Draft:
+def _answer_plan(tables: Tables, args: AnswerPlan, context: WriteContext) -> Draft:
     """Draft the one record with which all items of a plan begin, or with which it goes back."""
     goal = by_key(tables, args.key)
     reason = "" if args.is_yes else args.reason
     name = plans.ACCEPTED if args.is_yes else plans.SENT_BACK if reason else plans.REFUSED
-    step = planning.for_answer(tables, goal, name, args.shown, deciding.by)
+    step = planning.for_answer(tables, goal, name, args.shown, context.by)
     record = ItemRecord(item=goal.id, plan=step)
     if args.is_comment:
         record = structs.replace(record, plan=structs.replace(step, text=reason))
@@ -393,7 +393,7 @@ def _answer_plan(tables: Tables, args: AnswerPlan, deciding: WriteContext) -> Dr
     return _draft(ITEM, goal.id, record, paths_of(items), items)
 
 
-def _turn(tables: Tables, args: TurnCost, deciding: WriteContext) -> Draft:
+def _turn(tables: Tables, args: TurnCost, context: WriteContext) -> Draft:
     """Draft the record that adds a turn's cost to the item."""
     item = by_key(tables, args.key)
     spent = structs.asdict(args)
@@ -406,7 +406,7 @@ def _turn(tables: Tables, args: TurnCost, deciding: WriteContext) -> Draft:
     return _draft(TURN, item.id, TurnRecord(item=item.id, **spent), item.paths, [])
 
 
-def _purge(tables: Tables, args: Purge, deciding: WriteContext) -> Draft:
+def _purge(tables: Tables, args: Purge, context: WriteContext) -> Draft:
     item = by_key(tables, args.key)
     check_version(item, args.if_match)
     related = [item, *blockers_of(tables, item), *dependents_of(tables, item)]

@@ -56,7 +56,7 @@ def amended(
     if STOPPED in fields or row.by.name == UNASKED_RESULT:
         return replace(delivery, changes=())
     changes = [
-        _with_taker(change, company, row.by.seat, disabled) if wake.lead_of else change
+        _add_default_assignee(change, company, row.by.seat, disabled) if wake.lead_of else change
         for change, wake in zip(delivery.changes, row.wakes, strict=True)
     ]
     if fields and "purged" not in fields:
@@ -92,10 +92,12 @@ class _Record:
         Some followers are taken off it, and for a free item the seat that should take it is added.
         """
         quiet = self._delegators(change) | self._unfollowed()
-        to = {one: why for one, why in change.to.items() if why != FOLLOWED or one not in quiet}
-        change = replace(change, to=to)
+        recipients = {
+            one: why for one, why in change.to.items() if why != FOLLOWED or one not in quiet
+        }
+        change = replace(change, to=recipients)
         if "created" in self.fields or "assignee" in self.fields:
-            change = _with_taker(change, self.company, self.row.by.seat, self.disabled)
+            change = _add_default_assignee(change, self.company, self.row.by.seat, self.disabled)
         return self._with_comment(change) if "comment" in self.fields else change
 
     def _with_comment(self, change: Change) -> Change:
@@ -184,7 +186,9 @@ class _Record:
         return is_agent_or_program(self.company, handle, self.has_model(handle))
 
 
-def _with_taker(change: Change, company: Company, author: str, disabled: Set[str]) -> Change:
+def _add_default_assignee(
+    change: Change, company: Company, author: str, disabled: Set[str]
+) -> Change:
     """Add the seat that should take an open item without an assignee to the wake.
 
     It is added even if followers are woken, because a follower does not take the item.

@@ -22,7 +22,7 @@ from crewlet.turns.contract.branch import listed
 from crewlet.turns.contract.turn import Turn
 
 MAX_READS: Final = 200
-NAMED_PARTS: Final = 20
+MAX_LISTED_PARTS: Final = 20
 
 
 async def for_new_item(access: LogAccess, new: CreateByPerson) -> LogAccess:
@@ -30,11 +30,11 @@ async def for_new_item(access: LogAccess, new: CreateByPerson) -> LogAccess:
     if (turn := access.turn) is None:
         by = replace(access.by, outsider=True, guest=True) if new.outsider else access.by
         return dataclasses.replace(access, by=replace(by, machine=by.machine or new.by_machine))
-    outsider = access.by.outsider or await _is_on_marked_item(access, turn)
+    outsider = access.by.outsider or await _is_on_outsiders_item(access, turn)
     return dataclasses.replace(access, by=replace(access.by, outsider=outsider))
 
 
-async def _is_on_marked_item(access: LogAccess, turn: Turn) -> bool:
+async def _is_on_outsiders_item(access: LogAccess, turn: Turn) -> bool:
     if turn.work_item is None or turn.work_item.backend != TRACKER:
         return False
     try:
@@ -55,6 +55,6 @@ async def about_open_parts(access: LogAccess, key: str) -> str:
     if not parts:
         return ""
     return (
-        f"These parts stay open: {listed(parts, NAMED_PARTS)}. "
+        f"These parts stay open: {listed(parts, MAX_LISTED_PARTS)}. "
         "The node asks before it starts or merges one. To call one off, drop it too."
     )

@@ -1,8 +1,11 @@
 """Decides what a write does to a plan, and applies that.
 
-Each item that a plan's turns file or assign becomes a part of it, and waits for a yes. So does a
-part that an agent files or rewrites after a yes. That is decided with the write itself and stored
-in the same record, so no seat can be woken in between.
+A person can ask for a plan on an item (`--plan`). The assignee then only proposes the work, and it
+begins once a person has accepted the proposal. Each item that the planning turns file or assign
+becomes a part of the plan, and waits for that approval. A part that an agent files or rewrites
+later needs a new approval. That is decided with the write itself and stored in the same record, so
+no seat can be woken in between. `turns_plan` is the id of the plan that the writing turn works for,
+or ''.
 """
 
 from collections.abc import Iterator, Mapping, Set
@@ -16,11 +19,11 @@ from crewlet.features.work.tracker.records import PlanEdit
 from crewlet.storage.statelog.domain import Rejected, Tables
 from crewlet.storage.statelog.envelope import SEAT, Author
 
-_HARMLESS: Final = frozenset({"priority", "due", "hold", "followers", "stopped"})
+_FIELDS_OUTSIDE_PLAN: Final = frozenset({"priority", "due", "hold", "followers", "stopped"})
 """The fields that a plan does not show. Any other change of a part is a change of the plan."""
 
-_PROGRESS: Final = frozenset({"state", "project", "labels", "references"})
-"""With these, an agent works on a part that has its yes, and does not rewrite it."""
+_PROGRESS_FIELDS: Final = frozenset({"state", "project", "labels", "references"})
+"""Fields that an agent may change on an accepted part without a new approval."""
 
 _FINISHED: Final = ("review", "done")
 
@@ -36,7 +39,7 @@ def for_new_item(
     if not plan or not (by.role == SEAT or (parent and plans.waits(tables, parent))):
         return None
     check_not_finished("a part of a plan", state, by)
-    return _adding(tables, plan)
+    return _add_part_step(tables, plan)
 
 
 def for_change(
@@ -46,7 +49,7 @@ def for_change(
 
     Raises Rejected if a turn that only plans would change an item outside of what waits.
     """
-    state, fields = changed.get("state", item.state), changed.keys() - _HARMLESS
+    state, fields = changed.get("state", item.state), changed.keys() - _FIELDS_OUTSIDE_PLAN
     if not fields:
         return None
     if plans.waits(tables, item):
@@ -55,12 +58,12 @@ def for_change(
         check_not_finished(item.key, changed.get("state", ""), by)
         plan = plans.plan_of(tables, item)
         if state in OPEN_STATES and not item.open:
-            _adding(tables, plan)
+            _add_part_step(tables, plan)
         return PlanEdit(of=plan, step=plans.CHANGED if by.role == SEAT else plans.EDITED)
     turns_plan = _unless_cleared(tables, turns_plan)
-    if state in OPEN_STATES and (plan := _joined(tables, item, changed, by, turns_plan)):
+    if state in OPEN_STATES and (plan := _plan_to_join(tables, item, changed, by, turns_plan)):
         check_not_finished(item.key, changed.get("state", ""), by)
-        return _adding(tables, plan)
+        return _add_part_step(tables, plan)
     if by.limited:
         why = f"{item.key} is no part of the plan, and this turn only plans"
         raise Rejected("plan_waits", f"{why}; assign it to add it, or name the change in your plan")
@@ -73,7 +76,7 @@ def _unless_cleared(tables: Tables, plan: str) -> str:
     return "" if goal is not None and plan not in tags_of(tables, goal, PLAN) else plan
 
 
-def _joined(
+def _plan_to_join(
     tables: Tables, item: Item, changed: Mapping[str, Any], by: Author, turns_plan: str
 ) -> str:
     """Return the plan for whose yes the item must wait after this change, or ''."""
@@ -83,26 +86,28 @@ def _joined(
         is_added = parent and plans.waits(tables, parent) and not is_goal
         return plans.plan_of(tables, parent) if parent and is_added else ""
     is_assigned = bool(changed.get("assignee"))
-    if own := plans.plan_of(tables, item):
-        is_taken_over = is_assigned and turns_plan and (by.limited or turns_plan != own)
-        return own if is_taken_over or _rewrites(item, changed) else ""
-    if parent and (above := plans.plan_of(tables, parent)):
-        return turns_plan or above
+    if own_plan := plans.plan_of(tables, item):
+        is_taken_over = is_assigned and turns_plan and (by.limited or turns_plan != own_plan)
+        return own_plan if is_taken_over or _rewrites(item, changed) else ""
+    if parent and (parent_plan := plans.plan_of(tables, parent)):
+        return turns_plan or parent_plan
     return turns_plan if is_assigned else ""
 
 
 def _rewrites(item: Item, changed: Mapping[str, Any]) -> bool:
-    """Whether an agent's change makes the part another than the one that a person has accepted.
+    """Whether an agent's change alters a part so much that a person must accept it again.
 
-    To fill in a missing assignee does not, and nor does a further blocker, which only delays it.
+    Filling in a missing assignee does not, nor does adding a blocker, which only delays the part.
     """
-    kept = _HARMLESS | _PROGRESS
-    kept |= set() if item.assignee else {"assignee"}
-    kept |= set() if (edit := changed.get("blocked_by")) and edit.remove else {"blocked_by"}
-    return not item.open or bool(changed.keys() - kept)
+    allowed_fields = _FIELDS_OUTSIDE_PLAN | _PROGRESS_FIELDS
+    allowed_fields |= set() if item.assignee else {"assignee"}
+    allowed_fields |= (
+        set() if (edit := changed.get("blocked_by")) and edit.remove else {"blocked_by"}
+    )
+    return not item.open or bool(changed.keys() - allowed_fields)
 
 
-def _adding(tables: Tables, plan: str) -> PlanEdit:
+def _add_part_step(tables: Tables, plan: str) -> PlanEdit:
     _check_count(sum(one.id != plan for one in plans.waiting_in(tables, plan)) + 1)
     return PlanEdit(of=plan, step=plans.CHANGED)
 
@@ -120,7 +125,10 @@ def check_not_finished(name: str, state: str, by: Author) -> None:
 
 
 def for_flag(tables: Tables, item: Item, wanted: bool, state: str) -> PlanEdit | None:
-    """Return the step for a person's `plan`, or None if the item is so already. Raises Rejected."""
+    """Return the step for a person who sets or clears the item's `plan` flag. Raises Rejected.
+
+    Return None if the flag already has the `wanted` value.
+    """
     own = tags_of(tables, item, PLAN)
     if not wanted:
         others = plans.items_of(tables, item.id)
@@ -130,24 +138,25 @@ def for_flag(tables: Tables, item: Item, wanted: bool, state: str) -> PlanEdit |
         raise Rejected("closed", f"{item.key} is {state}: to ask for a plan, also set its state")
     if item.id in own and plans.waits(tables, item):
         return None
-    found = (*_below(tables, item), *plans.items_of(tables, item.id))
+    found = (*_descendants(tables, item), *plans.items_of(tables, item.id))
     parts = tuple(dict.fromkeys(one.id for one in found if one.open and one.id != item.id))
     _check_count(len(parts))
     return PlanEdit(of=item.id, step=plans.ASKED, parts=parts)
 
 
-def _below(tables: Tables, item: Item) -> Iterator[Item]:
+def _descendants(tables: Tables, item: Item) -> Iterator[Item]:
     """Yield the items below this one, except those that have a plan of their own."""
     sql = "SELECT * FROM item WHERE parent = ? AND parent != '' ORDER BY opened"
     for part in (Item(*row) for row in tables.all(sql, (item.id,))):
         if part.id not in tags_of(tables, part, PLAN):
-            yield from (part, *_below(tables, part))
+            yield from (part, *_descendants(tables, part))
 
 
 def for_answer(tables: Tables, goal: Item, step: str, shown: int, by: Author) -> PlanEdit:
     """Return the step for a person's answer to the plan as it was at the position `shown`.
 
-    Raises Rejected if it has an answer, or for a yes if another than its giver has changed it.
+    Raises Rejected if the plan is answered already. An acceptance is also rejected if anyone but
+    the accepting person has changed the plan since.
     """
     later = plans.steps_of(tables, goal.id, shown)
     waiting = plans.waiting_in(tables, goal.id)
@@ -171,32 +180,32 @@ def apply(tables: Tables, change: Change, edit: PlanEdit) -> None:
 
     A part that a purge has removed meanwhile is left out.
     """
-    _store(tables, change, edit)
+    _store_step(tables, change, edit)
     if edit.step in (plans.ASKED, plans.PROPOSED, *plans.ANSWERS, plans.CLEARED):
-        _set(tables, change.item, TEXT, edit.text if edit.step == plans.PROPOSED else "")
+        _set_tag(tables, change.item, TEXT, edit.text if edit.step == plans.PROPOSED else "")
     change.reason = edit.text if edit.step == plans.SENT_BACK else ""
     for number, id in enumerate(edit.parts, _FIRST_ROW_OF_PARTS):
         if (part := item_with(tables, id)) is not None:
             of_part = Change(part, change.stored)
-            _store(tables, of_part, edit)
+            _store_step(tables, of_part, edit)
             part.version += 1
             of_part.touch(tables)
             of_part.write_history(tables, number)
             change.released += of_part.released
 
 
-def _store(tables: Tables, change: Change, edit: PlanEdit) -> None:
+def _store_step(tables: Tables, change: Change, edit: PlanEdit) -> None:
     item = change.item
     change.note(PLAN, "", edit.step)
     if edit.step in plans.RELEASES and item.open and plans.waits(tables, item):
         change.released.append(item)
     if edit.step in (plans.ASKED, plans.CHANGED, plans.CLEARED):
-        _set(tables, item, PLAN, "" if edit.step == plans.CLEARED else edit.of)
+        _set_tag(tables, item, PLAN, "" if edit.step == plans.CLEARED else edit.of)
     if edit.step in (plans.ASKED, plans.CHANGED, *plans.RELEASES):
-        _set(tables, item, WAITS, "" if edit.step in plans.RELEASES else edit.of)
+        _set_tag(tables, item, WAITS, "" if edit.step in plans.RELEASES else edit.of)
 
 
-def _set(tables: Tables, item: Item, kind: str, value: str) -> None:
+def _set_tag(tables: Tables, item: Item, kind: str, value: str) -> None:
     tables.execute("DELETE FROM tag WHERE item = ? AND kind = ?", (item.id, kind))
     if value:
         tables.execute("INSERT INTO tag VALUES (?, ?, ?)", (item.id, kind, value))

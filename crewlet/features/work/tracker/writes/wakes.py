@@ -20,12 +20,12 @@ REASONS: Final = ("assigned", "asked", "answered", "mentioned", "unblocked", "fo
 The reason `unclaimed`, for a project's lead, is added later from `Wake.lead_of`.
 """
 
-MAX_SAID: Final = 2000
+MAX_METADATA_COMMENT_CHARS: Final = 2000
 """The longest comment that is repeated in a wake's metadata."""
 
 _LISTS: Final = (*TAG_KINDS, "blocked_by")
 
-_STEPS: Final = {
+_PLAN_STEP_TEXTS: Final = {
     plans.ASKED: "work on it begins only after a person has accepted a plan",
     plans.CHANGED: "it waits for a person's yes",
     plans.ACCEPTED: "accepted, so the work begins",
@@ -41,23 +41,27 @@ def wakes_of(tables: Tables, change: Change) -> tuple[Wake, ...]:
     The first is returned even if it names no seat, because a route of the company may match it.
     """
     item = change.item
-    to = _concerned(change, tags_of(tables, item, "followers"))
+    recipients = _recipients(change, tags_of(tables, item, "followers"))
     wake = Wake(
         conversation=f"{NAME}:{item.key}",
         event_type=_event_type(change),
         subject=subject_of(item),
         text="\n".join(_lines(tables, change)),
-        to=to,
-        lead_of=item.project if not to and _is_unclaimed(change) else "",
+        to=recipients,
+        lead_of=item.project if not recipients and _is_unclaimed(change) else "",
         progress="state" in change.fields,
-        metadata=metadata_of(tables, item) | _said(change) | _begun(change),
+        metadata=metadata_of(tables, item)
+        | _comment_metadata(change)
+        | _released_parts_metadata(change),
     )
-    released = (_released(tables, change, one) for one in change.released if one is not item)
+    released = (
+        _wake_for_released_part(tables, change, one) for one in change.released if one is not item
+    )
     return (wake, *unblocked_wakes(tables, change, f"is {item.state}"), *released)
 
 
-def _released(tables: Tables, change: Change, part: Item) -> Wake:
-    """Return the wake for a part that has waited for a plan's yes. It is the first on its task."""
+def _wake_for_released_part(tables: Tables, change: Change, part: Item) -> Wake:
+    """Return the wake for a part that has waited for a plan's yes. It is the part's first wake."""
     cause = f"{name_of(change.by)} has {change.fields[plans.PLAN][1]} the plan of {change.item.key}"
     return Wake(
         conversation=f"{NAME}:{part.key}",
@@ -71,18 +75,18 @@ def _released(tables: Tables, change: Change, part: Item) -> Wake:
     )
 
 
-def _begun(change: Change) -> dict[str, tuple[str, ...]]:
+def _released_parts_metadata(change: Change) -> dict[str, tuple[str, ...]]:
     parts = tuple(one.key for one in change.released if one is not change.item)
     return {BEGINS: parts} if parts else {}
 
 
-def _step(change: Change) -> str:
+def _plan_step(change: Change) -> str:
     return change.fields.get(plans.PLAN, ("", ""))[1]
 
 
 def _starts_task(change: Change) -> bool:
     """Whether the item's assignee must now write a plan, or may now work."""
-    return _step(change) == plans.ASKED or change.item in change.released
+    return _plan_step(change) == plans.ASKED or change.item in change.released
 
 
 def unblocked_wakes(tables: Tables, change: Change, what_happened: str) -> tuple[Wake, ...]:
@@ -116,33 +120,35 @@ def metadata_of(tables: Tables, item: Item) -> dict[str, str | tuple[str, ...]]:
     }
 
 
-def _said(change: Change) -> dict[str, str]:
+def _comment_metadata(change: Change) -> dict[str, str]:
     """Return a short comment as the metadata `said`, where it can be read as a person's answer."""
     text = change.comment.text if change.comment else ""
-    return {"said": text} if 0 < len(text) <= MAX_SAID else {}
+    return {"said": text} if 0 < len(text) <= MAX_METADATA_COMMENT_CHARS else {}
 
 
-def _concerned(change: Change, followers: Iterable[str]) -> dict[str, str]:
+def _recipients(change: Change, followers: Iterable[str]) -> dict[str, str]:
     """Map each seat that the change concerns, other than its author, to its strongest reason."""
     item = change.item
     comment = change.comment
     old_assignee, new_assignee = change.fields.get("assignee", ("", ""))
     only_followers = set(change.fields) == {"followers"} and comment is None
     # The candidates for each of REASONS, in the same order.
-    named = (
+    candidates = (
         [item.assignee if _starts_task(change) else new_assignee] if item.open else [],
         [comment.ask] if comment else [],
         [change.asker],
-        [*change.mentions, item.assignee] if _step(change) == plans.SENT_BACK else change.mentions,
+        [*change.mentions, item.assignee]
+        if _plan_step(change) == plans.SENT_BACK
+        else change.mentions,
         [item.assignee] if change.freed else [],
         [] if only_followers else [item.assignee, old_assignee, *sorted(followers)],
     )
-    to: dict[str, str] = {}
-    for reason, handles in zip(REASONS, named, strict=True):
+    recipients: dict[str, str] = {}
+    for reason, handles in zip(REASONS, candidates, strict=True):
         for handle in handles:
             if handle and handle not in (change.by.name, change.by.seat):
-                to.setdefault(handle, reason)
-    return to
+                recipients.setdefault(handle, reason)
+    return recipients
 
 
 def _is_unclaimed(change: Change) -> bool:
@@ -176,7 +182,7 @@ def _lines(tables: Tables, change: Change) -> Iterator[str]:
     yield f"{who} {verb} {subject_of(change.item)}"
     for name, (old, new) in change.fields.items():
         if name == plans.PLAN:
-            yield f"plan: {_STEPS.get(new, new)}"
+            yield f"plan: {_PLAN_STEP_TEXTS.get(new, new)}"
         elif change.created:
             if name not in ("key", "title", "body"):
                 yield f"{name}: {new}"
