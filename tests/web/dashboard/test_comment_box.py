@@ -74,7 +74,7 @@ def test_a_person_attaches_mentions_stops_and_hires(open_tab, company, axe):
     main.locator("input[type=file]").set_input_files(chosen)
     has(box, "[more.txt]")
     button(main, "Comment").click()
-    shows(tab.page, "no seat is called @nobody")
+    shows(tab.page, "no agent or person is called @nobody")
     run = ("workspace_run", {"command": "echo half > half.txt"})
     answers.put(Answer(calls=[run, ("work_get", {"key": "LUM-1"})]))
     assert all(text in asked(vendor, 2) for text in ("Error 4711", "Error 815"))

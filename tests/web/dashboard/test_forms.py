@@ -184,7 +184,7 @@ def test_a_form_keeps_its_draft_and_takes_effect_once(node, tabs, name):
         return forms.count(form, node, route, text)
 
     first.open().type(mine)
-    button(first.element, "Discard").click()
+    button(first.element, "Discard my text").click()
     shows(first.element, "Discarded")
     assert first.field.input_value() != mine
     button(first.element, "Undo").click()
@@ -193,7 +193,7 @@ def test_a_form_keeps_its_draft_and_takes_effect_once(node, tabs, name):
     assert second.field.input_value() != mine
     second.type(theirs)
     if form.once:
-        button(second.element, "Discard").click()
+        button(second.element, "Discard my text").click()
     else:
         second.send()
         until(lambda: count(theirs) == 1, 45)
@@ -220,7 +220,7 @@ def test_a_form_keeps_its_draft_and_takes_effect_once(node, tabs, name):
             button(first.element, form.sends[-1]).dblclick()
         if name in ("invite", "token", "share"):
             shows(first.element, "cannot be shown again")
-            button(first.element, "Discard").click()
+            button(first.element, "Discard my text").click()
         has_no_draft(first.tab)
     until(lambda: count(mine), 90)
     assert (count(mine), count(theirs)) == (1, 0 if form.edit or form.once else 1)

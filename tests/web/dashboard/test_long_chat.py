@@ -65,7 +65,7 @@ def test_each_message_has_its_own_draft_of_an_item(open_tab, node):
     dialog = tab.page.get_by_role("dialog")
     button(main, "Make this an item").nth(0).click()
     dialog.get_by_label("Title").fill("Another title")
-    button(dialog, "Close").click()
+    button(dialog, "Keep as draft").click()
     button(main, "Make this an item").nth(1).click()
     assert "the second" in dialog.get_by_label("Description").input_value()
     assert dialog.get_by_label("Title").input_value() == "Fix it"

@@ -27,7 +27,7 @@ def test_the_overview_says_in_words_what_waits_for_a_merge(lumen, open_tab):
     tab = open_tab(lumen)
     text = tab.go("/overview").locator(".awaited .clamped").inner_text()
     tab.shot("merge-overview")
-    assert re.fullmatch(r"\w+ wants to merge [0-9a-f]{7} into main", text)
+    assert re.fullmatch(r"\w+ wants to merge its work into main \(commit [0-9a-f]{7}\)", text)
 
 
 def test_two_clicks_lead_from_the_inbox_to_the_diff_and_a_merge(lumen, open_tab, axe):

@@ -73,7 +73,7 @@ def test_errors_name_the_fields_of_their_form(node, tab):
     button(dialog, "Review").click()
     shows(dialog, "this duplicates the schedule")
     assert "schedules[" not in dialog.inner_text()
-    button(dialog, "Close").click()
+    button(dialog, "Keep as draft").click()
 
     button(tab.go("/data"), "Import").click()
     dialog.get_by_label("Name of the table").fill("days")

@@ -25,6 +25,9 @@ def outlook(landing: Landing, consent: Consent, merge: str) -> MergeState:
     if consent.lineage.waits_for_plan:
         return MergeState("held", "waits for its plan", "It waits for a yes to its plan.")
     if holds := [one for one in consent.words if one.effect in ("no", "brake")]:
+        if landing.has_reworked(holds[-1]):
+            cause = f"{holds[-1].by} sent back an earlier version"
+            return MergeState("held", cause, f"{cause}, so a person decides on the new one.")
         return MergeState("held", _last_of(holds), sentences.words_stand(holds))
     for blocker in (one for one in consent.lineage.blockers if one.needs_person):
         detail = f"{blocker.of} waits for {blocker.key}, which needs a person."

@@ -70,6 +70,7 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
         automerge=consent.automerge,
         files=landing.work.files,
         file_count=landing.work.file_count,
+        is_reworked=any(map(landing.has_reworked, consent.words)),
         pull_request=landing.pull.url if landing.pull else "",
     )
 
@@ -83,8 +84,8 @@ def _why_it_asks(landing: Landing) -> str:
     assert landing.check is not None
     if landing.state == "withdrawn":
         return (
-            f"This is the work of {landing.seat}, and its item was closed or reassigned since. "
-            f"A merge assigns it to {landing.seat} again."
+            f"{landing.seat} did this work before the item was reassigned or closed. "
+            "You can still merge it."
         )
     if landing.stopped_by and landing.state != "waiting":
         return f"{landing.stopped_by} has said no or sent it back."

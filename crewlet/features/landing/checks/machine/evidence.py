@@ -98,6 +98,7 @@ class Review(Struct, frozen=True, kw_only=True):
       yes that has `listing` as its argument `shown` says that its giver has read them.
     - `automerge` is the name of the person who has set automerge, or ''.
     - `pull_request` is a URL, or ''.
+    - `is_reworked`: a person has sent back another commit than this one.
     """
 
     request: str
@@ -118,3 +119,4 @@ class Review(Struct, frozen=True, kw_only=True):
     files: tuple[FileChange, ...]
     file_count: int
     pull_request: str
+    is_reworked: bool = False

@@ -448,6 +448,12 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def is_refused(self) -> bool:
         return self.head in self.refused
 
+    def has_reworked(self, objection: Act) -> bool:
+        """Whether the objection has sent back another commit of this branch than its head."""
+        noes = (one.at for one in self.acts if one.effect == "no")
+        is_own_no = objection.effect == "no" and objection.at in noes
+        return is_own_no and self.send_backs > 0 and not self.is_refused
+
     def is_stopped(self, automerge: str = "") -> bool:
         """Whether the work was refused, set back or closed since its pull request opened.
 

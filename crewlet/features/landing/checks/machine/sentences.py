@@ -64,7 +64,7 @@ DONE_BY: Final = {
     "brake": "has put this work on hold, so a person decides.",
 }
 UNDID: Final = "has undone merged work, so a person decides."
-ALWAYS_ASKS: Final = "A person decides on each merge of this agent."
+ALWAYS_ASKS: Final = "Without automerge, a person decides on each merge."
 UNTOUCHED: Final = "No objection stands."
 SAME_COMMIT: Final = "This change was refused, and automerge merges only a new one."
 NO_TEXT: Final = "(its text is not stored)"

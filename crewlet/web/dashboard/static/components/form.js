@@ -166,8 +166,8 @@ export function Form(props) {
       <div class="actions">
         ${!hides && tools}<span class="grow" />
         ${hides && children && button(asks ? "Back to my text" : "Back", form.back)}
-        ${!hides && draft.at && !busy && button("Discard", discarded, "ghost")}
-        ${onClose && !(hides && children) && button(draft.at ? "Close" : "Cancel", onClose)}
+        ${!hides && draft.at && !busy && button("Discard my text", discarded, "ghost")}
+        ${onClose && !(hides && children) && button(draft.at ? "Keep as draft" : "Cancel", onClose)}
         <button class=${danger ? "danger" : "primary"} disabled=${disabled} aria-busy=${busy}
           aria-disabled=${change.isNew || null}>
           ${typeof label === "function" ? label(form) : label}

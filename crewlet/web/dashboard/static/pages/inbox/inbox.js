@@ -26,7 +26,7 @@ import { StateMark, itemPath } from "../work/work.js";
 
 const SHOWN = 10;
 const REFRESH_S = 10;
-const MARKS = { unchanged: "no change", failed: "check failed" };
+const MARKS = { unchanged: "no code changed", failed: "check failed" };
 
 /** The result of `useReviews`. */
 const Reviews = createContext(null);
@@ -96,7 +96,7 @@ function HeldRow({ row: { handle, code: state } }) {
   </li>`;
 }
 
-function ItemRow({ row: item, children = null }) {
+function ItemRow({ row: item, said = "", children = null }) {
   return html`<li class="row" data-id=${item.key} data-subject=${item.key} data-version=${item.version}>
     <${StateMark} state=${item.state} />
     <a class="grow subject" href=${href("work", item.key)}>
@@ -106,6 +106,7 @@ function ItemRow({ row: item, children = null }) {
       <${Name} handle=${item.changed_by} /> · <${Time} at=${item.changed_at} ago />
     </span>
     ${useOperator() && children && html`<div class="actions">${children}</div>`}
+    ${said && html`<div class="said agent-words"><${Markdown} text=${said} /></div>`}
   </li>`;
 }
 
@@ -126,7 +127,7 @@ function ReviewRow({ row: item }) {
   if (read.loading || result.loading) {
     return html`<li class="row loading" data-id=${item.key}>Loading…</li>`;
   }
-  return html`<${ItemRow} row=${item}>
+  return html`<${ItemRow} row=${item} said=${branches[0]?.answer}>
     ${branches[0] && html`<${PullRequest} work=${branches[0]} />`}
     ${mark && html`<span class="status warn">${mark}</span>`}
     ${read.error
@@ -196,7 +197,7 @@ function groupsOf(data, first) {
     group("Unfinished in the last 24 hours", data.unfinished, UnfinishedRow),
     group("Agents that cannot work", data.held, HeldRow),
     ...data.added.map((one) => ({ ...one, icon: null })),
-    group("In review", data.review, ReviewRow, true),
+    group("Waiting for your review", data.review, ReviewRow, true),
     group("Nothing will move these", data.stalled, ItemRow),
     group(session.get().person ? "Assigned to you" : "Assigned to people", data.assigned, ItemRow),
     group("Without an assignee", data.unassigned, ItemRow),
@@ -245,7 +246,7 @@ export default function Inbox({ query }) {
       <${Reviews.Provider} value=${reviews}><${Loaded} of=${result}>${groups}<//><//>
       ${result.data && html`<${Report} now=${result.data} Group=${Group} />`}
       <p class="muted small">
-        See also <a href=${href("approvals")}>all requests</a>,${" "}
+        See also <a href=${href("approvals")}>earlier requests</a>,${" "}
         <a href=${href("dead-letters")}>failed messages</a> and <a href=${href("alarms")}>alarms</a>.
       </p>
     <//>

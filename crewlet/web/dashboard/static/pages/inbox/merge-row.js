@@ -10,7 +10,7 @@ import { merge, nameOfWork, subjectOf, titleOf, versionOf } from "../work/mergin
 import { Fold } from "./requests.js";
 import { Subject } from "../parts/subject.js";
 
-const HOTKEYS = Object.entries({ J: "next", A: "merge", S: "send back", D: "diff", X: "select" });
+const HOTKEYS = Object.entries({ J: "next", A: "merge or accept", S: "send back", D: "diff", X: "select" });
 
 /** By subject, the reviews on the page that the person may merge. */
 const shown = store(new Map());
@@ -114,7 +114,7 @@ export function MergeSelected({ requested }) {
   if (all.length < 2 && !chosen.length) return null;
   return html`<div class="actions selection ${chosen.length ? "some" : ""}">
     <span class="grow muted small hotkeys">
-      ${HOTKEYS.map(([key, what]) => html`<span><kbd>${key}</kbd> ${what}</span>`)}
+      <span>Keys:</span>${HOTKEYS.map(([key, what]) => html`<span><kbd>${key}</kbd> ${what}</span>`)}
     </span>
     <button type="button" class="ghost" data-key="*" onClick=${toggle}>
       ${isAll ? "Select none" : `Select all ${all.length} merges`}

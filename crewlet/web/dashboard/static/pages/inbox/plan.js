@@ -2,7 +2,7 @@
 
 import { Confirm, Name, PickField, TextField, notifyFailure } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
-import { readLatest } from "../../domains.js";
+import { hasMerges, readLatest } from "../../domains.js";
 import { counted, money } from "../../format.js";
 import { html, useState } from "../../lib.js";
 import { roster } from "../../roster.js";
@@ -47,7 +47,7 @@ function DropPart({ item, onClose }) {
   return html`<${Confirm} title="Drop ${item.key} from the plan?" label="Drop" danger
     ...${itemForm(item, "drop", DROP)} onClose=${onClose}>
     <p><bdi>${item.title}</bdi></p>
-    <p class="muted">This part is not done. The rest of the plan still waits for your yes.</p>
+    <p class="muted">It is closed without being done. You can still accept the rest of the plan.</p>
   <//>`;
 }
 
@@ -69,7 +69,7 @@ function budgetOf({ key, budget_usd: usd, budget_of: payer }) {
 function Planned({ item, goal, mayAct }) {
   const { key, assignee, parent, blocked_by: blockers } = item;
   const facts = [
-    blockers.length > 0 && `after ${blockers.join(" and ")}`,
+    blockers.length > 0 && `after ${blockers.join(" and ")} ${blockers.length > 1 ? "are" : "is"} done`,
     budgetOf(item),
     ![key, parent].includes(goal) && (parent ? `a part of ${parent}` : `not below ${goal}`),
   ];
@@ -97,5 +97,9 @@ export function Plan({ handle, plan, mayAct = false }) {
     </figure>`}
     <ul class="planned" aria-label="The items that begin">${plan.items.map(planned)}</ul>
     ${mayAct &&
-    html`<p class="muted small">Nothing has begun. Accept starts these items, and merges nothing.</p>`}`;
+    html`<p class="muted small">
+      Nothing has begun. Accept starts these items${hasMerges.get() &&
+      ", and with automerge their work also merges without asking once it passes its check"}.
+      Send back asks for another plan, and Refuse leaves the work undone.
+    </p>`}`;
 }

@@ -61,7 +61,7 @@ function AnswerLine({ row: { key, schedule, seat, text, turn_id: turn } }) {
 function Notes({ report }) {
   const { cost_usd: cost, budget_usd: budget, crashes, coverage } = report;
   const least = coverage.missing.cost || report.unpriced_requests ? "at least " : "";
-  const backup = "No backup was made in the last 7 days. `crewlet backup DIR` makes one.";
+  const backup = "No backup was made in the last 7 days. To make one, run `crewlet backup DIR` where crewlet runs.";
   const notes = [
     cost !== null &&
       html`The last 24 hours cost ${least}<a href=${href("spend")}>${money(cost, report.guessed_requests > 0)}</a>.
@@ -102,7 +102,7 @@ export function Report({ now, Group }) {
   const ended = report?.done.toReversed() ?? [];
   const closed = ended.filter((row) => row.verdict !== "undone");
   const isUnlisted = ({ commit }) => report.done.every((row) => row.commit !== commit);
-  return html`${group("Stuck", now.stuck.filter((row) => !row.moves))}
+  return html`${group("Cannot go on yet", now.stuck.filter((row) => !row.moves))}
     ${group("Waiting", now.stuck.filter((row) => row.moves))}
     ${group("Done in the last 24 hours", closed.filter((row) => row.state !== "dropped"))}
     ${group("Other merges", report?.merges.filter(isUnlisted).toReversed(), MergeLine)}

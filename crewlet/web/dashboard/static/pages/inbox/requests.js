@@ -77,7 +77,10 @@ export function Answers({ row }) {
     // The node gives a no to the plan's latest request, so the draft belongs to the plan.
     const form = { draft: `send back ${subjectOfRow(row)}` };
     const back = { confirm: `Send the plan for ${plan.key} back to ${nameOf(row.handle)}`, hotkey: "s", form };
-    const rests = html`<p>No work begins. The agent writes a new plan only after you comment on ${plan.key}.</p>`;
+    const rests = html`<p>
+      No work begins, and ${plan.key} and its parts stay on the board. Any comment on ${plan.key} makes
+      ${" "}${nameOf(row.handle)} write a new plan.
+    </p>`;
     return [
       button("Accept", yes, { primary: true }),
       merges && button("Accept with automerge", yes, { args }),

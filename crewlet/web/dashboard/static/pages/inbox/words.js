@@ -33,14 +33,14 @@ function withReasons(words) {
 export function WordsSince({ words = [], notQuoted = "" }) {
   const quotes = withReasons(words).map(({ by, where, at, text, is_no: isNo }) => html`<figure class="agent-words words-since">
     <figcaption class="muted small">
-      <b><${Name} handle=${by} /></b> ${isNo && "said no "}<${Sentence} text=${where} /> · <${Time} at=${at} ago />
+      <b><${Name} handle=${by} /></b> ${isNo && (text === NO_REASON ? "refused the work, " : "sent the work back, ")}<${Sentence} text=${where} /> · <${Time} at=${at} ago />
     </figcaption>
     ${text && text !== NO_REASON && html`<blockquote class="said" dir="auto">${text}</blockquote>`}
   </figure>`);
   return html`${quotes}${notQuoted && html`<p class="banner warn">${notQuoted}</p>`}`;
 }
 
-export function ReviewWords({ review: { seat, commit, words, listing } }) {
+export function ReviewWords({ review: { seat, commit, words, listing, is_reworked: isReworked } }) {
   const [count, setCount] = useState(PAGE);
   const left = words.length - count;
   useLayoutEffect(() => {
@@ -48,6 +48,8 @@ export function ReviewWords({ review: { seat, commit, words, listing } }) {
     return () => reviews.delete(`${seat} ${commit}`);
   }, [seat, commit, listing, left]);
   return html`<${WordsSince} words=${words.slice(0, count)} />
+    ${isReworked &&
+    html`<p class="said"><${Name} handle=${seat} /> has changed the work since it was sent back.</p>`}
     ${left > 0 &&
     html`<p class="banner warn more-words">
       <span>People have written ${number(left)} more. Read them before you merge.</span>

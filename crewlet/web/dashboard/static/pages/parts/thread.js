@@ -11,6 +11,8 @@ import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
 import { word } from "../../words.js";
 import { costOf } from "./bits.js";
+import { planOf } from "../inbox/plan.js";
+import { MERGE } from "../work/code.js";
 import { Fold, Request } from "../inbox/requests.js";
 import { Transcript, WorkLine } from "../activity/transcript.js";
 import { toneOfTurn } from "../activity/turns-table.js";
@@ -102,7 +104,8 @@ export function TurnEntry({ turn, answer, texts, reading, retry, action = null }
   const operator = useOperator();
   const running = turn.outcome === "running";
   const rows = inbox.use().data?.rows ?? [];
-  const asks = rows.some((row) => row.turn_id === turn.id);
+  // A request to merge or to accept a plan shows all that its answer needs.
+  const asks = rows.some((row) => row.turn_id === turn.id && row.tool !== MERGE && !planOf(row));
   const repeats = (row) => row.conversation === turn.conversation && row.text === turn.reason;
   const open = operator && (chosen ?? (running || asks));
   const did = word("did", turn.outcome);

@@ -9,9 +9,9 @@ import { Sentence, withNames } from "./sentence.js";
 
 const REFRESH_S = 5;
 const MERGE_STATES = {
-  merges: ["good", "Merges by itself"],
-  asks: ["warn", "Will ask"],
-  held: ["bad", "Held"],
+  merges: ["good", "Merges by itself", "once its check passes"],
+  asks: ["warn", "Will ask", "before it merges any code"],
+  held: ["bad", "Held", "until a person decides"],
 };
 const MEANING = "What you have written so far is instruction. Merge the work when it passes.";
 
@@ -23,12 +23,13 @@ export function AutomergeField({ conversation = "", handle = "" }) {
   const found = useGet(path, { conversation, handle }, { every: REFRESH_S }).data?.rows[0];
   const { automerge: giver, others = [] } = found ?? {};
   const isHeld = useForm().values.automerge && others.length > 0;
-  const label = giver ? "Keep automerge (your text ends it otherwise)" : "Automerge when it passes";
+  const label = giver ? "Keep automerge (your text ends it otherwise)" : "Automerge when the work passes its check";
   return isShown && html`<span class="automerge ${giver ? "is-set" : ""}" title=${MEANING}>
     <${CheckField} name="automerge" label=${label} />
     ${isHeld &&
     html`<span class="field-note still-asks" role="status">
-      It will still ask before it merges, because of what ${others.map(nameOf).join(" and ")} wrote.
+      Automerge cannot overrule what ${others.map(nameOf).join(" and ")} wrote, so this work will
+      still wait for a person to merge it.
     </span>`}
   </span>`;
 }
@@ -38,23 +39,30 @@ export const ofItem = (key) => ({ conversation: `tracker:${key}` });
 /** The argument for a form's values. It is left out unless the box is ticked. */
 export const automergeOf = (values) => (values.automerge ? { automerge: true } : {});
 
-/** Whether an item's work merges by itself, will ask or is held, with the reason `why`. */
-export function MergeState({ merge, why = merge?.cause }) {
+/** Whether an item's work merges by itself, will ask or is held, with the reason `why`.
+ *  The state that a company's settings give to all its items needs no reason, and no colour. */
+export function MergeState({ item: { merge, plan }, why = merge?.cause }) {
   if (!merge) return null;
-  const [tone, text] = MERGE_STATES[merge.state];
-  if (why === "no automerge") return html`<p class="merge-state usual"><b>${text}</b> before it merges</p>`;
-  return html`<p class="merge-state ${tone}">
-    <b>${text}</b> <span class="muted"><${Sentence} text=${why} /></span>
+  const [tone, state, until] = MERGE_STATES[merge.state];
+  const isUsual = ["no automerge", "no objection"].includes(merge.cause);
+  const awaitsPlan = plan?.waits && merge.state === "held";
+  const reason = !awaitsPlan && why !== (isUsual ? merge.cause : "") && why;
+  return html`<p class="merge-state ${isUsual ? "usual" : tone}">
+    <b>${state}</b> ${awaitsPlan ? "until its plan is accepted" : until}
+    ${reason && html` <span class="muted"><${Sentence} text=${reason} /></span>`}
   </p>`;
 }
 
-export function ItemAutomerge({ item: { key, merge } }) {
+export function ItemAutomerge({ item }) {
+  const { key, merge, plan } = item;
   if (!merge) return null;
   const isOn = Boolean(merge.automerge);
+  const hint = "With automerge, this item and its parts merge without asking once they pass their check.";
+  const button = html`<${ActButton} verb="workspace.automerge" args=${{ key, off: isOn }}
+    label=${isOn ? "Turn off" : "Set automerge"} done=${([{ note }]) => `${key}: ${withNames(note)}`} />`;
   return html`<div class="actions item-automerge">
-    <${MergeState} merge=${merge} why=${isOn && merge.state === "merges" ? "" : merge.detail} />
-    ${isOn && html`<span><b>Automerge</b> is set by <${Name} handle=${merge.automerge} /></span>`}
-    <${ActButton} verb="workspace.automerge" args=${{ key, off: isOn }}
-      label=${isOn ? "Turn off" : "Set automerge"} done=${([{ note }]) => `${key}: ${withNames(note)}`} />
+    <${MergeState} item=${item} why=${merge.state === "merges" ? "" : merge.detail} />
+    ${isOn && html`<span><b>Automerge</b> is set by <${Name} handle=${merge.automerge} /></span>${button}`}
+    ${!isOn && !plan?.waits && html`${button}<p class="muted small">${hint}</p>`}
   </div>`;
 }

@@ -4,7 +4,7 @@ import { get, useLoad, useOperator } from "../../api.js";
 import { Avatar, Badge, Card, CheckFilter, Empty, Filters, Icon, notify } from "../../components.js";
 import { IconButton, Person, SelectFilter, Table, Tabs, TextFilter } from "../../components.js";
 import { PickFilter, UNASSIGNED, marked, searchLabels, useSeatChoices } from "../../components.js";
-import { domains, readRows, useReading } from "../../domains.js";
+import { domains, hasMerges, readRows, useReading } from "../../domains.js";
 import { number } from "../../format.js";
 import { inbox } from "../../inbox.js";
 import { html, useLayoutEffect, useRef, useState } from "../../lib.js";
@@ -22,7 +22,7 @@ import { Status, statusOf, useSeats } from "./status.js";
 import { Due, ItemLink, PriorityMark, STATES, StateMark, commas, isOpen } from "./work.js";
 
 const FILTERS = ["project", "assignee", "unassigned", "asked_of", "label", "text", "blocked", "parent"];
-const TABS = { items: "Items", seats: "Who carries what" };
+const TABS = { items: "Items", seats: "By assignee" };
 const ARROWS = new Map(
   Object.entries({ ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] }),
 );
@@ -66,8 +66,8 @@ function ItemCard({ item, activity, drag }) {
       Waits for ${some(item.waits_for.map((key) => html`<${ItemLink} to=${key} />`))}
     </p>`}
     ${asked.length > 0 && html`<p class="flag warn">Question to ${some(asked)}</p>`}
-    ${item.plan?.waits && !item.merge && html`<p class="flag warn">Waits for its plan</p>`}
-    <${MergeState} merge=${item.merge} />
+    ${item.plan?.waits && !item.merge && html`<p class="flag warn">Begins once its plan is accepted</p>`}
+    <${MergeState} item=${item} />
     <div class="tags">
       <span class="marked" title=${priority}>
         <${PriorityMark} priority=${item.priority} /><span class="unseen">${priority}</span>
@@ -220,7 +220,8 @@ function Columns({ data: { columns: read, seats }, filter, showMore }) {
   </div>
   ${operator &&
   html`<p class="muted small hint">
-    Drag a card, or press <kbd>Shift</kbd> and <kbd>←</kbd> or <kbd>→</kbd> on it.
+    To move an item, drag it or press <kbd>Shift</kbd> and <kbd>←</kbd> or <kbd>→</kbd>. Its agent works
+    on it in To do and in Doing.${hasMerges.get() && " A move to Done merges nothing."}
   </p>`}`;
 }
 

@@ -3,12 +3,13 @@
 import { useOperator } from "../../api.js";
 import { CheckField, Confirm, Section } from "../../components.js";
 import { html, useState } from "../../lib.js";
+import { roster } from "../../roster.js";
 import { itemForm } from "./item-edit.js";
 import { ItemLink, isOpen } from "./work.js";
 
 const STAGES = {
   drafting: "The agent writes a plan. Work begins once you have accepted it.",
-  proposed: "The plan waits for a yes. Work begins after that.",
+  proposed: "The plan is written. Work begins once it is accepted.",
   refused: "The plan was refused. Write a comment to get a new one.",
   dropped: "The item with its plan was dropped, so this part does not begin.",
   accepted: "The plan was accepted.",
@@ -20,8 +21,8 @@ const ASK = {
   fieldsOf: () => ({ plan: true }),
 };
 const SKIP = {
-  label: "Start without a plan",
-  text: "Work begins at once, with the parts as they are now.",
+  label: "Skip the plan",
+  text: "Work begins at once, on this item and on the parts that it has now.",
   fieldsOf: () => ({ plan: null }),
 };
 
@@ -33,7 +34,10 @@ export const newArgs = ({ plan }) => (plan ? { plan: true } : {});
 export function Aside({ item }) {
   const [choice, setChoice] = useState(null);
   const { key, plan } = item;
-  const offered = useOperator() && isOpen(item.state) && (plan?.waits ? SKIP : ASK);
+  const hasAgent = roster.use().get(item.assignee)?.kind !== "human";
+  // A plan that is proposed has its own buttons.
+  const choices = plan?.waits ? plan.state !== "proposed" && SKIP : hasAgent && ASK;
+  const offered = useOperator() && isOpen(item.state) && choices;
   if (!plan && !offered) return null;
   const button = offered &&
     html`<button type="button" class="link" onClick=${() => setChoice(offered)}>${offered.label}</button>`;

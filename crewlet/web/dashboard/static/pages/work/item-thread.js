@@ -16,7 +16,7 @@ import { Change, Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "../p
 import { TurnEntry, useTurnTexts } from "../parts/thread.js";
 import { withoutRetries } from "../activity/turns-table.js";
 import { withNames } from "./sentence.js";
-import { STATES, commas, dayText, itemPath } from "./work.js";
+import { STATES, commas, dayText, isOpen, itemPath } from "./work.js";
 
 const LISTS = new Map([
   ["labels", "label"],
@@ -65,11 +65,11 @@ function Comment({ comment, answer }) {
 }
 
 /** The node's comment about a request that has been settled. */
-function Notice({ comment }) {
+function Notice({ comment, run }) {
   return html`<li class="entry change">
     <span class="pip" />
     <details class="notice-entry">
-      <summary><b><${Name} handle=${comment.by} /></b> asked a person</summary>
+      <summary><b><${Name} handle=${comment.by} /></b> ${run.startsWith("approval") ? "asked for approval" : "asked a question"}</summary>
       <${Text} text=${comment.text} />
     </details>
   </li>`;
@@ -154,7 +154,7 @@ function entriesOf({ item, comments, changes, conversation, answer, retry }) {
     const asker = run && turns.find(asks);
     if (asker) {
       const at = timeOf({ ...one, turn: asker.id });
-      return { at, view: html`<${Notice} key=${key} comment=${one} />` };
+      return { at, view: html`<${Notice} key=${key} comment=${one} run=${run} />` };
     }
     // An agent's answer begins with the command for its request, which may have ended since.
     // The node's advice on that command is left out, because the page has the button.
@@ -214,6 +214,7 @@ export function ItemThread({ item, comments, changes, conversation, answer, adde
     <${Composer} about="New comment" draft="comment ${item.id}" title="Comment on ${item.key}"
       label="Comment" run=${send}
       placeholder=${to ? `Write to ${nameOf(to)}…` : "Write a comment. Type @ to address an agent."}>
-      <${Attach} item=${item.key} /><${Mentions} /><${AutomergeField} ...${ofItem(item.key)} />
+      <${Attach} item=${item.key} /><${Mentions} />
+      ${isOpen(item.state) && html`<${AutomergeField} ...${ofItem(item.key)} />`}
     <//>`;
 }

@@ -56,7 +56,10 @@ export function PartVerdict({ part }) {
   if (data.rows[0]?.state === "undone") return html`<span class="status small warn">undone</span>`;
   const judged = check && !check.skipped ? check.verdict : "not checked";
   const verdict = part.state === "done" && data.rows.some(isUnmerged) ? "not merged" : judged;
-  return html`<span class="status small ${TONES[verdict] ?? "warn"}">${verdict}</span>`;
+  const waits = verdict === "passed" && data.rows[0].merges;
+  return html`<span class="status small ${(!waits && TONES[verdict]) || "warn"}">
+    ${waits ? "not merged yet" : verdict}
+  </span>`;
 }
 
 export function PullRequest({ work: { pull_request: url, waits_for: wait, state } }) {
@@ -67,9 +70,10 @@ export function PullRequest({ work: { pull_request: url, waits_for: wait, state 
   </p>`;
 }
 
-/** A branch has only the words that its request quotes. If it leaves some out, its review has all. */
+/** A branch has only the words that its request quotes. If it leaves some out, its review has all.
+ *  The review also says whether the work has changed since a refusal. */
 function BranchWords({ item, work }) {
-  const path = work.not_quoted ? "/reviews" : null;
+  const path = work.not_quoted || work.words?.some((one) => one.is_no) ? "/reviews" : null;
   const reviews = useGet(path, { of: work.request || item.key }, { every: REFRESH_S }).data?.rows;
   const review = path && reviews?.find(({ branch }) => branch === work.branch);
   if (review) return html`<${ReviewWords} review=${review} />`;
@@ -94,7 +98,7 @@ function Branch({ item, work, merge, hasDiff = true }) {
     ${(check || files > 0) && html`<${Verdict} work=${work} />`}
     ${work.mergeable && item.assignee !== seat && work.state === "withdrawn" &&
     html`<p class="muted">
-      This is the work of <${Name} handle=${seat} />, who no longer has the item. You can still merge it.
+      <${Name} handle=${seat} /> did this work before the item went to another assignee. You can still merge it.
     </p>`}
     <${Quotes} quotes=${check?.quotes} />
     <${BranchWords} item=${item} work=${work} />
@@ -145,12 +149,14 @@ export function PartsWork({ item: { key, state, children } }) {
   const parts = found?.parts.filter((part) => part !== key) ?? [];
   if (!parts.length) return null;
   const unmerged = parts.filter((part) => found.unmerged.includes(part));
-  const undo = parts.length > unmerged.length && html`<${UndoButton} item=${key} />`;
+  const merged = parts.filter((part) => !unmerged.includes(part));
+  const links = (keys) => commas(keys.map((part) => html`<${ItemLink} to=${part} />`));
+  const undo = merged.length > 0 && html`<${UndoButton} item=${key} label="Undo what is merged" />`;
   return html`<${Section} title="Work of its parts" actions=${undo}>
+    ${state !== "done" && unmerged.length > 0 && html`<p class="muted">Not merged yet: ${links(unmerged)}.</p>`}
     ${state === "done" && unmerged.length > 0 &&
     html`<p class="banner warn">
-      <b>Not merged.</b> ${key} is closed, but the work of${" "}
-      ${commas(unmerged.map((part) => html`<${ItemLink} to=${part} />`))} is not merged.
+      <b>Not merged.</b> ${key} is closed, but the work of ${links(unmerged)} is not merged.
     </p>`}
     <${Fold} class="details" head="Show the combined diff of its parts">
       <${DiffAt} path=${path} version=${found.listing} />

@@ -1,5 +1,6 @@
 // The one status of an item's work, which its card and its page derive in the same way.
 
+import { session } from "../../api.js";
 import { html, useEffect, useState } from "../../lib.js";
 import { inbox, isMine } from "../../inbox.js";
 import { live } from "../../live.js";
@@ -36,10 +37,13 @@ export function statusOf(item, { rows = [], turns = [], seats }) {
   if (!isOpen(item.state)) return null;
   const [last, seat] = [turns.find(own), seats.get(item.assignee)];
   if (rows.some(own) || last?.outcome === "abandon") return { tone: "bad", text: "Failed" };
-  const { review = [], stuck = [], stalled = [] } = inbox.get().data ?? {};
-  if (review.some(({ key }) => key === item.key)) return { tone: "warn", text: "Waits for a review" };
+  const { asked = [], review = [], stuck = [], stalled = [] } = inbox.get().data ?? {};
+  const needs = [...asked, ...review].filter(({ key }) => key === item.key);
+  const isYours = ({ need }) => session.get().role !== "viewer" && (need.kind === "review" || isMine(need));
+  if (needs.some(isYours)) return { tone: "warn", text: "Waits for you" };
   if (seat?.held) {
-    return { tone: "warn", text: `${nameOf(seat.handle)} cannot work`, why: causeOf(seat.state) };
+    const how = seat.state === "paused" ? "is paused" : "cannot work now";
+    return { tone: "warn", text: `${nameOf(seat.handle)} ${how}`, why: causeOf(seat.state) };
   }
   const isNews = !last || Date.parse(item.changed_at) > Date.parse(last.started_at);
   if (hasQueue(seat) && isNews && item.changed_by !== item.assignee) {

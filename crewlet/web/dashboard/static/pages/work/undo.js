@@ -32,8 +32,8 @@ function Preview({ preview }) {
     <p class="muted">
       ${preview.is_gone
         ? html`<code>${base}</code> no longer has this work, so the undo is only recorded.`
-        : html`A new commit takes this work out of <code>${base}</code>. It merges without another
-            question once it has passed the check. You can bring the work back later.`}
+        : html`A new item reverts this work in <code>${base}</code>, without another question, if the
+            revert passes the check. ${key} keeps its state. To bring the work back, undo that new item.`}
     </p>
     ${begun && html`<p class="banner">An undo has begun already, as <${ItemLink} to=${begun} />.</p>`}
     ${conflicts.length > 0 &&
@@ -41,7 +41,7 @@ function Preview({ preview }) {
       Later changes of ${conflicts.join(", ")} conflict with the undo, so it cannot merge as it is.
       Your inbox will ask whether the agent should resolve that.
     </p>`}
-    <${Listed} title="Work that is taken out" lines=${merges.map(merge)} />
+    <${Listed} title="Commits that are reverted" lines=${merges.map(merge)} />
     <${Listed} title="It had changed ${counted(preview.file_count, "file")}" lines=${files} count=${preview.file_count} />
     <${Listed} title="Later changes of these files, which stay" lines=${later.map(change)}
       count=${preview.later_count} />
@@ -73,9 +73,9 @@ function UndoForm({ item: key, onClose }) {
 const UndoDialog = kept(UndoForm);
 
 /** `item` is a key. */
-export function UndoButton({ item, class: look = "" }) {
+export function UndoButton({ item, label = "Undo", class: look = "" }) {
   const [open, setOpen] = useState(false);
-  return useOperator() && html`<button type="button" class=${look} aria-label="Undo ${item}"
-      onClick=${() => setOpen(true)}>Undo</button>
+  return useOperator() && html`<button type="button" class=${look} aria-label="${label} ${item}"
+      onClick=${() => setOpen(true)}>${label}</button>
     ${open && html`<${UndoDialog} item=${item} onClose=${() => setOpen(false)} />`}`;
 }
