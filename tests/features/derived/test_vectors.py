@@ -146,7 +146,7 @@ def test_trash_and_purge_remove_the_vectors_from_log_and_matrix(model):
         await asyncio.sleep(5)
         stored = fleet.logs.get(SPEC.stream)
         assert [one.body for one in stored.entries] == [b"", b""]
-        meaning = node.node.state_logs.replica("pages").indexer.meaning.func.__self__._meaning
+        meaning = node.node.state_logs.replica("pages").indexer.meaning.func.__self__._index
         assert not meaning.table.matrices["pages"].records
 
     on_fleet(test)

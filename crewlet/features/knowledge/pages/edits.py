@@ -60,8 +60,8 @@ def appended(body: str, text: str) -> str:
 
 def difference(before: str, after: str) -> tuple[int, int, str]:
     """Return `start`, `end` and `new`, such that `before[:start] + new + before[end:]` is after."""
-    start = _common(before, after)
-    tail = _common(before[start:][::-1], after[start:][::-1])
+    start = _common_prefix_length(before, after)
+    tail = _common_prefix_length(before[start:][::-1], after[start:][::-1])
     return start, len(before) - tail, after[start : len(after) - tail]
 
 
@@ -79,7 +79,7 @@ def merged(base: str, mine: str, theirs: str) -> str | None:
     return base[:start] + new + base[end:later] + more + base[last:]
 
 
-def _common(one: str, other: str) -> int:
+def _common_prefix_length(one: str, other: str) -> int:
     """Return the length of the common prefix. Bisecting compares 1 MiB without a Python loop."""
     lengths = range(1, min(len(one), len(other)) + 1)
     return bisect_left(lengths, True, key=lambda length: one[:length] != other[:length])

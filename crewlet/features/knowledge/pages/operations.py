@@ -54,7 +54,7 @@ async def change(access: LogAccess, args: ChangePage) -> Written:
 def _guards(access: LogAccess) -> list[Guard]:
     """Return the checks that other features make before a page is written.
 
-    There are none for an `LogAccess` that a user's program has built itself.
+    There are none for a `LogAccess` that a user's program has built itself.
     """
     hooks = (one for one in access.provided if isinstance(one, PageHooks))
     return [guard for one in hooks for guard in one.guards if guard.applies(access.company)]

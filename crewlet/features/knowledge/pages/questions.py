@@ -1,6 +1,6 @@
 """The reads of pages: one page, lists, revisions, diffs and search.
 
-Each read is a `Question` at the end of this file. Its `_of_...` function returns its scope: the
+Each read is a `Question` at the end of this file. Its `..._scope` function returns its scope: the
 paths of the pages or spaces that it depends on. An empty scope means all of them.
 """
 
@@ -46,30 +46,30 @@ from crewlet.storage.statelog.search.snippet import snippet, snippet_at
 _RECENT_CURSOR: Final = re.compile(r"[0-9]{1,18}")
 
 
-def _of_page(
+def _page_scope(
     tables: Tables, args: GetPage | ListRevisions | DiffPage | ChangePage
 ) -> tuple[str, ...]:
     return rows.scope_of(tables, args.page)
 
 
-def _of_space(tables: Tables, args: ListPages | SearchPages | OfSpace) -> tuple[str, ...]:
+def _space_scope(tables: Tables, args: ListPages | SearchPages | OfSpace) -> tuple[str, ...]:
     return (space,) if (space := names.space_key(args.space)) else ()
 
 
-def _of_list(tables: Tables, args: ListPages) -> tuple[str, ...]:
+def _list_scope(tables: Tables, args: ListPages) -> tuple[str, ...]:
     if args.links_to and args.space:
         return (
-            *_of_space(tables, args),
+            *_space_scope(tables, args),
             *rows.scope_of(tables, _reference(tables, args, args.links_to)),
         )
-    return _of_space(tables, args)
+    return _space_scope(tables, args)
 
 
-def _of_all(tables: Tables, args: Arguments) -> tuple[str, ...]:
+def _whole_log_scope(tables: Tables, args: Arguments) -> tuple[str, ...]:
     return ()
 
 
-def _of_spaces(tables: Tables, args: Arguments) -> tuple[str, ...]:
+def _spaces_scope(tables: Tables, args: Arguments) -> tuple[str, ...]:
     return (names.ALL_SPACES,)
 
 
@@ -82,9 +82,12 @@ def _list(tables: Tables, args: ListPages) -> PageList:
     if args.title:
         where["canonical = ?"] = (names.canonical(args.title),)
     if args.parent:
-        where["parent = ? AND parent != ''"] = (_listed(tables, args, args.parent).id,)
+        where["parent = ? AND parent != ''"] = (_page_in_filter(tables, args, args.parent).id,)
     if args.links_to:
-        ids = [page.id for page in detail.backlinks(tables, _listed(tables, args, args.links_to))]
+        ids = [
+            page.id
+            for page in detail.backlinks(tables, _page_in_filter(tables, args, args.links_to))
+        ]
         where["id IN (SELECT value FROM json_each(?))"] = (json.encode(ids).decode(),)
     if args.owner:
         where["owner = ?"] = (args.owner,)
@@ -110,7 +113,7 @@ def _reference(tables: Tables, args: ListPages, page: str) -> str:
     return in_space if not rows.find(tables, page) and rows.find(tables, in_space) else page
 
 
-def _listed(tables: Tables, args: ListPages, page: str) -> Page:
+def _page_in_filter(tables: Tables, args: ListPages, page: str) -> Page:
     """Return the page that a filter of the list names. Raises Rejected."""
     return rows.require(tables, _reference(tables, args, page))
 
@@ -228,29 +231,29 @@ def _without_index(tables: Tables, args: SearchPages) -> PageHits:
 
 _DOMAIN: Final = names.DOMAIN
 
-GET: Final = Question(_DOMAIN, "get", GetPage, PageDetail, _of_page, detail.detail, point=True)
-LIST: Final = Question(_DOMAIN, "list", ListPages, PageList, _of_list, _list)
-DUE: Final = Question(_DOMAIN, "due", DuePages, PageList, _of_all, _due)
+GET: Final = Question(_DOMAIN, "get", GetPage, PageDetail, _page_scope, detail.detail, point=True)
+LIST: Final = Question(_DOMAIN, "list", ListPages, PageList, _list_scope, _list)
+DUE: Final = Question(_DOMAIN, "due", DuePages, PageList, _whole_log_scope, _due)
 """The pages whose review date has come and whose owner has not been woken for it."""
-SPACES: Final = Question(_DOMAIN, "spaces", Arguments, PageSpaces, _of_all, _spaces)
+SPACES: Final = Question(_DOMAIN, "spaces", Arguments, PageSpaces, _whole_log_scope, _spaces)
 SPACE_KEYS: Final = Question(
-    _DOMAIN, "space_keys", Arguments, list[str], _of_spaces, _space_keys, light=True
+    _DOMAIN, "space_keys", Arguments, list[str], _spaces_scope, _space_keys, light=True
 )
-STATE: Final = Question(_DOMAIN, "state", OfSpace, str, _of_space, _state)
+STATE: Final = Question(_DOMAIN, "state", OfSpace, str, _space_scope, _state)
 """A text that changes whenever a page of the space does."""
 PREVIEW: Final = Question(
-    _DOMAIN, "preview", ChangePage, PagePreview, _of_page, commands.preview, point=True
+    _DOMAIN, "preview", ChangePage, PagePreview, _page_scope, commands.preview, point=True
 )
 REVISIONS: Final = Question(
-    _DOMAIN, "revisions", ListRevisions, PageRevisions, _of_page, _revisions, point=True
+    _DOMAIN, "revisions", ListRevisions, PageRevisions, _page_scope, _revisions, point=True
 )
-DIFF: Final = Question(_DOMAIN, "diff", DiffPage, PageDiff, _of_page, _diff, point=True)
+DIFF: Final = Question(_DOMAIN, "diff", DiffPage, PageDiff, _page_scope, _diff, point=True)
 SEARCH: Final = Question(
     _DOMAIN,
     "search",
     SearchPages,
     PageHits,
-    _of_space,
+    _space_scope,
     _without_index,
     search=_search,
     ranked=True,

@@ -99,20 +99,21 @@ def _check_parent(tables: Tables, page: Page, height: int) -> None:
 
     `height` is the number of levels that the page takes with those below it.
     """
-    above = page.parent
+    ancestor_id = page.parent
     depth = height
-    while above:
-        if above == page.id:
+    while ancestor_id:
+        if ancestor_id == page.id:
             raise Rejected("circle", f"{page.address} cannot be below itself or its own children")
         row = tables.one(
             "SELECT parent FROM page WHERE id = ? AND space = ? AND NOT trashed",
-            (above, page.space),
+            (ancestor_id, page.space),
         )
         if row is None:
             raise Rejected(
-                "bad_parent", f"the parent {above} is in the trash or not in the space {page.space}"
+                "bad_parent",
+                f"the parent {ancestor_id} is in the trash or not in the space {page.space}",
             )
-        above = row[0]
+        ancestor_id = row[0]
         depth = depth + 1
     if depth > names.MAX_DEPTH:
         raise Rejected("too_deep", f"pages can be nested at most {names.MAX_DEPTH} levels deep")

@@ -20,13 +20,13 @@ def conversation(page_id: str) -> str:
 
 def recipients(record: PageRecord, followers: Iterable[str], author: str) -> dict[str, str]:
     """Map each handle to wake to `mentioned`, or else to `followed`. The author is left out."""
-    to = dict.fromkeys(followers, "followed")
-    to.update(dict.fromkeys(record.text.mentions if record.text else (), "mentioned"))
-    return {handle: to[handle] for handle in sorted(to) if handle != author}
+    reasons = dict.fromkeys(followers, "followed")
+    reasons.update(dict.fromkeys(record.text.mentions if record.text else (), "mentioned"))
+    return {handle: reasons[handle] for handle in sorted(reasons) if handle != author}
 
 
 def changed(
-    old: Page, new: Page, change: str, note: str, passage: str, to: Mapping[str, str]
+    old: Page, new: Page, change: str, note: str, passage: str, reasons: Mapping[str, str]
 ) -> Wake:
     """Return the wake for a change of a page: what has changed, the note, and the passage."""
     lines = [f"{new.address}: {change.replace('_', ' ')} (page {new.id}, version {new.version})"]
@@ -41,7 +41,7 @@ def changed(
             lines.append(f"{name}: {before or 'none'} -> {after or 'none'}")
     lines += [f"note: {note}"] if note else []
     lines += ["", passage] if passage else []
-    return _wake(new, f"page.{change}", "\n".join(lines), to)
+    return _wake(new, f"page.{change}", "\n".join(lines), reasons)
 
 
 def review_due(page: Page) -> Wake:
@@ -60,13 +60,13 @@ def review_due(page: Page) -> Wake:
     return replace(wake, metadata={**wake.metadata, OUTSIDERS_SEAT: page.outsiders_seat})
 
 
-def _wake(page: Page, event_type: str, text: str, to: Mapping[str, str]) -> Wake:
+def _wake(page: Page, event_type: str, text: str, reasons: Mapping[str, str]) -> Wake:
     return Wake(
         conversation=conversation(page.id),
         event_type=event_type,
         subject=page.address,
         text=text,
-        to=to,
+        to=reasons,
         metadata={"space": page.space, "title": page.title, "owner": page.owner},
     )
 

@@ -15,7 +15,7 @@ from crewlet.storage.statelog.refusals import BadParams, LogRefusal
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.messages.outsiders import lacks_insiders_tools
 
-WITHIN_S: Final = 0.3
+SEARCH_TIMEOUT_S: Final = 0.3
 """The time limit of the search, which delays the turn. What it has found by then is shown."""
 
 HEADING: Final = "Pages that may help, each with a passage. `page_get` reads one whole:"
@@ -44,10 +44,12 @@ async def _part(host: Host, turn: Turn) -> Part:
 
     search = Search(host.state_logs, company.skill_space, by_meaning=bool(company.embeddings))
     try:
-        async with asyncio.timeout(WITHIN_S):
+        async with asyncio.timeout(SEARCH_TIMEOUT_S):
             await search.run(turn.events)
     except (TimeoutError, LogRefusal, Rejected, BadParams) as error:
-        log.warning("prefetch_cut_short", seat=handle, why=str(error) or f"over {WITHIN_S} s")
+        log.warning(
+            "prefetch_cut_short", seat=handle, why=str(error) or f"over {SEARCH_TIMEOUT_S} s"
+        )
     hits = search.shown
     host.use(PageHooks).read(turn, "prefetch", {hit.id: hit.page for hit in hits})
     lines = [f"- {hit.page}: {' '.join(hit.snippet.split())}" for hit in hits]

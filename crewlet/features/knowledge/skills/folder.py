@@ -16,10 +16,10 @@ from crewlet.features.knowledge.skills.skill_file import BadSkill
 
 SKILL_MD: Final = "SKILL.md"
 
-_NOT_ENTERED: Final = (".git", ".crewlet", ".venv", ".tox", ".cache")
+_SKIPPED_FOLDERS: Final = (".git", ".crewlet", ".venv", ".tox", ".cache")
 """Folders that are not searched. They hold the files of others, such as a seat's checkouts."""
 
-_PUT_ASIDE: Final = re.compile(r"/\.[^/]++(?!/skills?/)")
+_HIDDEN_FOLDER: Final = re.compile(r"/\.[^/]++(?!/skills?/)")
 """A hidden folder, unless it is a program's place for skills, such as `.claude/skills`."""
 
 _PART: Final = r"[^./\\:\s][^/\\:]{0,99}"
@@ -65,18 +65,20 @@ def skills_in(root: Path, encoding: str = "utf-8") -> Iterator[LocalSkill]:
     found = {
         f"/{one.path.relative_to(root)}/".removeprefix("/./"): one for one in _walk(root, encoding)
     }
-    are_all_hidden = all(map(_PUT_ASIDE.search, found))
+    are_all_hidden = all(map(_HIDDEN_FOLDER.search, found))
     first_by_name: dict[str, LocalSkill] = {}
     # Visible skills come first, then those in places like `.claude/skills`, then hidden ones.
-    for relative_path in sorted(found, key=lambda one: (bool(_PUT_ASIDE.search(one)), "/." in one)):
+    for relative_path in sorted(
+        found, key=lambda one: (bool(_HIDDEN_FOLDER.search(one)), "/." in one)
+    ):
         skill = found[relative_path]
-        twin = first_by_name.setdefault(skill.name or relative_path, skill)
-        if twin is not skill and twin.texts == skill.texts:
+        namesake = first_by_name.setdefault(skill.name or relative_path, skill)
+        if namesake is not skill and namesake.texts == skill.texts:
             continue
-        if _PUT_ASIDE.search(relative_path) and not are_all_hidden:
+        if _HIDDEN_FOLDER.search(relative_path) and not are_all_hidden:
             skill = structs.replace(skill, left_out=f"it is hidden; import {skill.path} by name")
-        elif twin is not skill and "/." in relative_path:
-            skill = structs.replace(skill, left_out=f"{skill.path} differs from {twin.path}")
+        elif namesake is not skill and "/." in relative_path:
+            skill = structs.replace(skill, left_out=f"{skill.path} differs from {namesake.path}")
         yield skill
 
 
@@ -88,7 +90,7 @@ def _walk(root: Path, encoding: str) -> Iterator[LocalSkill]:
     for top, below, names in os.walk(root, followlinks=True):
         folder = Path(top)
         main = next((name for name in sorted(names) if name.lower() == SKILL_MD.lower()), None)
-        below[:] = [] if main else sorted(one for one in below if _is_entered(folder / one))
+        below[:] = [] if main else sorted(one for one in below if _should_search(folder / one))
         if main:
             try:
                 yield _read(folder, main, encoding)
@@ -99,13 +101,13 @@ def _walk(root: Path, encoding: str) -> Iterator[LocalSkill]:
                 yield LocalSkill(path=path, left_out=f"the link {path} leads nowhere")
 
 
-def _is_entered(folder: Path) -> bool:
+def _should_search(folder: Path) -> bool:
     """Whether to search a subfolder.
 
     A link is followed only to a skill or a folder of skills, and never in a circle.
     """
     if not folder.is_symlink():
-        return folder.name not in _NOT_ENTERED
+        return folder.name not in _SKIPPED_FOLDERS
     if folder.resolve() in (parent.resolve() for parent in folder.parents):
         return False
     return any(any(folder.glob(f"{depth}[Ss][Kk][Ii][Ll][Ll].md")) for depth in ("", "*/"))

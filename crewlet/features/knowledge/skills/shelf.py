@@ -73,7 +73,7 @@ class Library:
     """The cache of the skills.
 
     `_state` has the space's key at the last read, and a text that changes whenever one of its pages
-    does. `_of_attempt` caches a seat's skills by `Turn.desk`, which is new for each attempt.
+    does. `_cache_by_attempt` caches a seat's skills by `Turn.desk`, which is new for each attempt.
     """
 
     def __init__(self, host: Host) -> None:
@@ -82,8 +82,8 @@ class Library:
         self._pages: dict[str, tuple[PageDetail, SkillFile | None, str]] = {}
         self._index: Texts | None = None
         self._reading = asyncio.Lock()
-        self._of_attempt: WeakKeyDictionary[object, dict[str, Skill]] = WeakKeyDictionary()
-        self._known: dict[str, Skill] = {}
+        self._cache_by_attempt: WeakKeyDictionary[object, dict[str, Skill]] = WeakKeyDictionary()
+        self._cached_skills: dict[str, Skill] = {}
 
     async def current(self, *, exact: bool = False) -> dict[str, Skill]:
         """Return all skills by name, valid or not. Raises ReadRefused and Rejected.
@@ -94,10 +94,10 @@ class Library:
         async with self._reading:
             state = space, await self._read(questions.STATE, OfSpace(space=space), exact=exact)
             if state != self._state:
-                self._known = await self._skills(space)
+                self._cached_skills = await self._read_skills(space)
                 self._state = state
                 self._index = None
-            return self._known
+            return self._cached_skills
 
     async def of_turn(self, turn: Turn) -> dict[str, Skill]:
         """Return the valid skills for the turn's seat, read once in each attempt.
@@ -105,23 +105,23 @@ class Library:
         If the pages cannot be read, the skills that this node read last are used. If it has read
         none, this raises StoreUnavailable, because a turn must not go on without its rules.
         """
-        if (found := self._of_attempt.get(turn.desk) if turn.desk else None) is not None:
+        if (found := self._cache_by_attempt.get(turn.desk) if turn.desk else None) is not None:
             return found
         try:
             skills = await self.current()
         except (LogRefusal, Rejected) as error:
             if self._state[0] != self._host.company().skill_space:
                 raise StoreUnavailable(f"the skills cannot be read: {error}") from None
-            skills = self._known
+            skills = self._cached_skills
         handle = turn.seat.handle
         found = {name: one for name, one in skills.items() if one.file and one.file.is_for(handle)}
         if turn.desk:
-            self._of_attempt[turn.desk] = found
+            self._cache_by_attempt[turn.desk] = found
         return found
 
     def matching(self, query: str) -> list[str]:
         """The names of the known skills whose name or description matches, the best first."""
-        skills = list(self._known.values())
+        skills = list(self._cached_skills.values())
         if self._index is None:
             self._index = Texts(f"{s.name} {s.file.description if s.file else ''}" for s in skills)
         return [skills[number].name for number in self._index.ranked(query)]
@@ -139,20 +139,20 @@ class Library:
         """Read a page by its id. Raises ReadRefused and Rejected."""
         return await self._read(questions.GET, GetPage(page=id))
 
-    async def _skills(self, space: str) -> dict[str, Skill]:
+    async def _read_skills(self, space: str) -> dict[str, Skill]:
         """Read all skills of the space, by name. Any page below a skill is one of its files."""
-        listed = await self._listed(space)
+        listed = await self._list_pages(space)
         pages = {one.id: await self._parsed(one) for one in listed.values() if not one.parent}
-        below: dict[str, dict[str, str]] = {id: {} for id in pages}
+        files_by_skill: dict[str, dict[str, str]] = {id: {} for id in pages}
         # Unreviewed pages are not listed as references, because a seat may have chosen their
         # titles.
-        unreviewed = await self._listed(space, unreviewed=True)
+        unreviewed = await self._list_pages(space, unreviewed=True)
         for one in listed.values():
             top = one  # climb to the top-level page above it, which is its skill
             for _ in range(MAX_DEPTH):
                 top = listed.get(top.parent or "", top)
-            if top is not one and top.id in below and one.id not in unreviewed:
-                below[top.id][file_of(one.title, one.id, below[top.id])] = one.id
+            if top is not one and top.id in files_by_skill and one.id not in unreviewed:
+                files_by_skill[top.id][file_of(one.title, one.id, files_by_skill[top.id])] = one.id
         self._pages = pages
         return {
             page.title: Skill(
@@ -164,12 +164,12 @@ class Library:
                 text=page.body,
                 file=file,
                 problem=problem,
-                references=below[page.id],
+                references=files_by_skill[page.id],
             )
             for page, file, problem in pages.values()
         }
 
-    async def _listed(self, space: str, *, unreviewed: bool = False) -> dict[str, PageSummary]:
+    async def _list_pages(self, space: str, *, unreviewed: bool = False) -> dict[str, PageSummary]:
         pages: dict[str, PageSummary] = {}
         after: str | None = ""
         while after is not None:

@@ -26,8 +26,10 @@ from crewlet.framework.feature import Host
 from crewlet.turns.contract.tool import ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
 
-NOT_MADE: Final = "Not made. Call again if this still holds."
-ELSEWHERE: Final = "The rules for this tool are in the result of another of these calls."
+CALL_AGAIN_NOTICE: Final = "Not made. Call again if this still holds."
+RULES_ELSEWHERE_NOTICE: Final = (
+    "The rules for this tool are in the result of another of these calls."
+)
 
 EXEMPT: Final = frozenset({"skill_load", "reply", "a2a_ask", "ask_person"})
 MAX_NOTED: Final = 200
@@ -88,18 +90,21 @@ class ToolRules:
         """
         if call.name in EXEMPT or (context is None and not self._runs_program(turn)):
             return None  # a script would take the text for the result of its call
-        rules = [*await self._of_skills(turn, call.name), *await self._of_lessons(turn, call.name)]
+        rules = [
+            *await self._of_skills(turn, call.name),
+            *await self._lesson_rules(turn, call.name),
+        ]
         if not rules:
             return None
         if context is None:
-            unread, unsent = await self._for_program(turn, call, rules)
+            unread, unsent = await self._unread_by_program(turn, call, rules)
         else:
-            unread, unsent = _for_model(context, rules)
+            unread, unsent = _unread_by_model(context, rules)
         if not unread:
             return None
         self._publish(turn, call.name, unread, unsent)
-        texts = [one.text for one in unsent] or [ELSEWHERE]
-        return ToolResult("\n\n".join([*texts, NOT_MADE]), whole=True, withheld=True)
+        texts = [one.text for one in unsent] or [RULES_ELSEWHERE_NOTICE]
+        return ToolResult("\n\n".join([*texts, CALL_AGAIN_NOTICE]), whole=True, withheld=True)
 
     def _runs_program(self, turn: Turn) -> bool:
         company = self._host.company()
@@ -107,14 +112,14 @@ class ToolRules:
         handler = company.handler_of(seat) if seat else None
         return handler is not None and handler.program is not None
 
-    async def _of_lessons(self, turn: Turn, tool: str) -> list[Rule]:
+    async def _lesson_rules(self, turn: Turn, tool: str) -> list[Rule]:
         return [
             Rule(text=f"Your lesson for this tool:\n{next(lines_of([row]))}", lesson=row.id)
             for row in await self._host.use(Lessons).of_turn(turn)
             if row.active and row.active.tool and matches(tool, [row.active.tool])
         ]
 
-    async def _for_program(
+    async def _unread_by_program(
         self, turn: Turn, call: ToolCall, rules: list[Rule]
     ) -> tuple[list[Rule], list[Rule]]:
         """Return the rules that an agent program has not read, and those of them not yet sent.
@@ -126,17 +131,17 @@ class ToolRules:
         state = state_of(turn)
         sent = self._sent.setdefault(turn.desk, _Sent())
         assert state.session is not None
-        noted = state.session.log.note(PROGRAM_HAS_READ).split()
+        read_digests = state.session.log.note(PROGRAM_HAS_READ).split()
         requests_so_far = state.program_requests  # 0 if they do not pass the gateway
         if not requests_so_far and (call.name, call.arguments) in sent.calls:
             sent.requests.clear()
-        on_the_way = [one for one in rules if sent.requests.get(one.digest) == requests_so_far]
-        unsent = [one for one in rules if one.digest not in noted and one not in on_the_way]
-        unread = [*on_the_way, *unsent]
+        just_sent = [one for one in rules if sent.requests.get(one.digest) == requests_so_far]
+        unsent = [one for one in rules if one.digest not in read_digests and one not in just_sent]
+        unread = [*just_sent, *unsent]
         if unread:
             sent.calls.add((call.name, call.arguments))
         sent.requests |= {one.digest: requests_so_far for one in unsent}
-        await _note(turn, sent, unsent)
+        await _record_as_sent(turn, sent, unsent)
         return unread, unsent
 
     async def loaded(self, turn: Turn, text: str) -> None:
@@ -146,7 +151,7 @@ class ToolRules:
             sent = self._sent.setdefault(turn.desk, _Sent())
             requests_so_far = state_of(turn).program_requests
             sent.requests |= {rule.digest: requests_so_far} if requests_so_far else {}
-            await _note(turn, sent, [rule])
+            await _record_as_sent(turn, sent, [rule])
 
     def _publish(self, turn: Turn, tool: str, unread: list[Rule], unsent: list[Rule]) -> None:
         blocked = ToolSkillBlocked(
@@ -161,7 +166,7 @@ class ToolRules:
         self._host.use(PageHooks).read(turn, "skill_injected", pages)
 
 
-async def _note(turn: Turn, sent: _Sent, rules: list[Rule]) -> None:
+async def _record_as_sent(turn: Turn, sent: _Sent, rules: list[Rule]) -> None:
     """Store in the conversation log that the program was sent these rules."""
     if rules and (session := state_of(turn).session) is not None:
         async with sent.noting:
@@ -170,7 +175,9 @@ async def _note(turn: Turn, sent: _Sent, rules: list[Rule]) -> None:
             await session.log.set_note(PROGRAM_HAS_READ, " ".join(kept))
 
 
-def _for_model(context: Sequence[Message], rules: list[Rule]) -> tuple[list[Rule], list[Rule]]:
+def _unread_by_model(
+    context: Sequence[Message], rules: list[Rule]
+) -> tuple[list[Rule], list[Rule]]:
     """Return the rules that the model lacked when it made the call, and those that it still lacks.
 
     The two differ if another call of the same answer has just got the rules. The tool results in

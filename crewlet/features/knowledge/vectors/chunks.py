@@ -35,7 +35,7 @@ class Chunk(NamedTuple):
 
 
 def chunks(title: str, body: str) -> list[Chunk]:
-    """Return the first MAX_WINDOWS chunks, and at least one."""
+    """Return the first MAX_CHUNKS chunks, and at least one."""
     found = []
     offset = 0
     for part in _parts(body[: 2 * MAX_CHUNKS * SIZE]):

@@ -26,7 +26,7 @@ from crewlet.features.knowledge.vectors.embedder import MAX_NUMBERS, NotEmbedded
 from crewlet.features.spending.budgets.reservations import Budgets
 from crewlet.framework.feature import Host
 
-REQUEST_S: Final = 60.0
+REQUEST_TIMEOUT_S: Final = 60.0
 PURPOSE: Final = "embeddings"
 
 
@@ -88,7 +88,7 @@ class EndpointEmbedder:
         )
         payment = Payment(request, None, self._host.clock.now, self._record, self._budgets)
         try:
-            await payment.reserve(within_s=REQUEST_S)
+            await payment.reserve(within_s=REQUEST_TIMEOUT_S)
         except BudgetExhausted as error:
             # TextRefused makes the caller try the texts one by one, and a single one may still fit.
             if len(texts) > 1:
@@ -112,19 +112,19 @@ class EndpointEmbedder:
         headers = {"Authorization": f"Bearer {key.reveal()}"} if key else {}
         request = {"model": self.model, "input": texts, "encoding_format": "float"}
         try:
-            async with asyncio.timeout(REQUEST_S):
+            async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 response = await self._connections.client(headers).post(self._url, json=request)
         except (httpx2.ConnectError, httpx2.ConnectTimeout) as error:
             raise _NotBilled(f"the endpoint cannot be reached: {network.describe(error)}") from None
         except Failed as failed:
-            raise _NotBilled(_in_words(failed.error)) from None
+            raise _NotBilled(_error_text(failed.error)) from None
         except (httpx2.HTTPError, TimeoutError) as error:
             raise NotEmbedded(redacted(f"the endpoint gave no answer: {error!r}")) from None
         if response.status_code == 200:
             return response.content
         now = self._host.clock.now()
         found = trouble(response.status_code, response.headers, response.content, now=now)
-        raise (_NotBilled if found.kind in ("outage", "setup") else TextRefused)(_in_words(found))
+        raise (_NotBilled if found.kind in ("outage", "setup") else TextRefused)(_error_text(found))
 
     def _record(self, used: Round) -> None:
         """Record what one request has cost, as an event of no seat and no turn."""
@@ -147,7 +147,7 @@ class EndpointEmbedder:
         self._host.queue.record_soon(event)
 
 
-def _in_words(error: ModelError) -> str:
+def _error_text(error: ModelError) -> str:
     return redacted("; ".join(filter(None, (error.reason, error.fix))))
 
 

@@ -13,10 +13,10 @@ from crewlet.agents.processes.environment import child_environment
 from crewlet.features.knowledge.vectors import local_model
 from crewlet.features.knowledge.vectors.embedder import NotEmbedded
 
-LOAD_S: Final = 600.0
+LOAD_TIMEOUT_S: Final = 600.0
 """The time limit for loading the model, which may include a download of 24 MB."""
 
-TEXT_S: Final = 60.0
+EMBED_TIMEOUT_S: Final = 60.0
 """The time limit for embedding one text."""
 
 _INHERITED: Final = ("HF_", "XDG_CACHE_HOME", "PYTHONPATH", "LD_LIBRARY_PATH", "OMP_")
@@ -59,7 +59,7 @@ class LocalEmbedder:
                     return []
                 assert child.stdin is not None
                 child.stdin.write(msgspec.json.encode(text) + b"\n")
-                return await _answer(child, TEXT_S)
+                return await _answer(child, EMBED_TIMEOUT_S)
             except BaseException as error:
                 await self._kill()  # its next line would answer the wrong text
                 if isinstance(error, OSError | ValueError | RuntimeError):
@@ -77,7 +77,7 @@ class LocalEmbedder:
             stderr=asyncio.subprocess.DEVNULL,
             env=child_environment("basic", named=named) | {"HF_HUB_DISABLE_TELEMETRY": "1"},
         )
-        await _answer(child := self._child, LOAD_S)
+        await _answer(child := self._child, LOAD_TIMEOUT_S)
         return child
 
     async def _kill(self) -> None:

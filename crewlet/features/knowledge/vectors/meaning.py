@@ -18,7 +18,7 @@ from crewlet.features.knowledge.vectors.refill import CATCH_UP_S, Refill
 from crewlet.features.monitoring.alarms.lasting import FailureTracker
 from crewlet.storage.statelog.derived import DerivedCopy, DerivedLog
 
-QUERY_S: Final = 1.0
+QUERY_TIMEOUT_S: Final = 1.0
 """How long a search waits for its query's vector, before it uses words alone."""
 
 RETRIES: Final = Backoff(0.5, 60.0)
@@ -60,16 +60,16 @@ class SemanticIndex:
     async def similar(self, domain: str, text: str, floor: float) -> Scan | None:
         """Return the documents whose similarity to `text` is at least `floor`.
 
-        Return None if the model is unusable, fails, or takes longer than QUERY_S.
+        Return None if the model is unusable, fails, or takes longer than QUERY_TIMEOUT_S.
         """
         if not self.usable:
             return None
         # A slow query is not cancelled. Its answer is still read, so that its cost is recorded,
         # and the local model's process does not have to be restarted.
         query = self._tasks.start(self._query(text), name="query")
-        await asyncio.wait([query], timeout=QUERY_S)
+        await asyncio.wait([query], timeout=QUERY_TIMEOUT_S)
         if not query.done():
-            self._failed(f"a query took more than {QUERY_S:g} s")
+            self._failed(f"a query took more than {QUERY_TIMEOUT_S:g} s")
         elif not query.cancelled() and (vector := query.result()) is not None:
             return await self.table.matrices[domain].scan(vector, floor)
         return None
@@ -92,8 +92,8 @@ class SemanticIndex:
     async def _recover(self, *, probe: bool) -> None:
         """Try until the model works, and then mark it as usable.
 
-        With `probe`, as after a failure, it must embed a text within QUERY_S. Without it, as at the
-        start, the copy of the vectors first gets time to catch up.
+        With `probe`, as after a failure, it must embed a text within QUERY_TIMEOUT_S. Without it,
+        as at the start, the copy of the vectors first gets time to catch up.
         """
         loop = asyncio.get_running_loop()
         for wait_s in RETRIES.waits():
@@ -103,8 +103,8 @@ class SemanticIndex:
                     began = loop.time()
                     if probe:
                         await self._embedder.embed([PROBE])
-                        if loop.time() - began > QUERY_S:
-                            raise NotEmbedded(f"a query took more than {QUERY_S:g} s")
+                        if loop.time() - began > QUERY_TIMEOUT_S:
+                            raise NotEmbedded(f"a query took more than {QUERY_TIMEOUT_S:g} s")
                     else:
                         await self._copy.catch_up(CATCH_UP_S)
                 break

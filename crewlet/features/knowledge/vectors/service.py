@@ -38,7 +38,7 @@ DUTY: Final = "vectors"
 LINGER_S: Final = 1.0
 """The wait after a change, so that one round embeds a burst of changes."""
 
-LOOK_S: Final = 60.0
+IDLE_POLL_S: Final = 60.0
 """The wait between two rounds if nothing changes."""
 
 RETRY_S: Final = 10.0
@@ -85,10 +85,10 @@ class VectorSearch:
         self._log = log
         alarm = partial(host.use(NodeAlarms).lasting, "search_degraded")
         fix = "correct the cause, or remove `search.embeddings`; the node tries again by itself"
-        self._no_queries = alarm("search ranks by words only", fix)
-        self._no_refill = alarm("changed pages and items get no vectors", fix)
+        self._query_failures = alarm("search ranks by words only", fix)
+        self._refill_failures = alarm("changed pages and items get no vectors", fix)
         self._settings: Embeddings | None = None
-        self._meaning: SemanticIndex | None = None
+        self._index: SemanticIndex | None = None
         self._due = asyncio.Event()
         self._discarding = Tasks()
         self._worked_at = 0.0
@@ -105,35 +105,35 @@ class VectorSearch:
             self._discarding.start(self._discard(), name="vectors-discard")
         if old is not None and new is not None and old.model == new.model:
             return
-        await self._end_meaning()
+        await self._stop_index()
         if new is not None and (missing := missing_extra(new)):
-            self._no_queries.failed(missing)
+            self._query_failures.failed(missing)
         elif new is not None:
             from crewlet.features.knowledge.vectors.meaning import SemanticIndex
 
-            self._meaning = SemanticIndex(
-                self._log, self._embedder(new), self._no_queries, self._due.set
+            self._index = SemanticIndex(
+                self._log, self._embedder(new), self._query_failures, self._due.set
             )
-            self._meaning.start(host.chores)
+            self._index.start(host.chores)
 
     async def stop(self) -> None:
         await self._discarding.stop()
-        await self._end_meaning()
+        await self._stop_index()
 
     async def coverage(self) -> list[Coverage]:
         """Return, for each searchable log, how many documents still lack vectors."""
         rows = []
-        meaning = self._meaning
+        index = self._index
         for domain, indexer in self._indexers().items() if self._settings else ():
             documents = await indexer.documents()
             lacking = None
-            if meaning is not None and documents is not None:
-                lacking = len(meaning.table.matrices[domain].lacking(documents))
-            usable = meaning is not None and meaning.usable
-            problem = self._no_queries.reason or self._no_refill.reason
+            if index is not None and documents is not None:
+                lacking = len(index.table.matrices[domain].lacking(documents))
+            usable = index is not None and index.usable
+            problem = self._query_failures.reason or self._refill_failures.reason
             row = Coverage(
                 log=domain,
-                model="" if meaning is None else meaning.table.model,
+                model="" if index is None else index.table.model,
                 ranking="hybrid" if usable else "words",
                 documents=None if documents is None else len(documents),
                 unembedded=lacking,
@@ -149,39 +149,40 @@ class VectorSearch:
         """
         self._worked_at = self._host.clock.monotonic()
         embed = partial(self._embed, lease, set[str]())
-        chore = Chore("embedding", embed, self._every_s, wake=self._due, linger_s=LINGER_S)
+        chore = Chore("embedding", embed, self._poll_interval_s, wake=self._due, linger_s=LINGER_S)
         try:
             await self._host.chores.run(chore)
         finally:
-            self._no_refill.ended()
+            self._refill_failures.ended()
 
-    def _every_s(self) -> float:
-        return RETRY_S if self._no_refill.reason else LOOK_S
+    def _poll_interval_s(self) -> float:
+        return RETRY_S if self._refill_failures.reason else IDLE_POLL_S
 
     async def _embed(self, lease: SeatLease, caught_up: set[str]) -> None:
         """Run one round. Hand the job to another node if the model stays unusable."""
         now = self._host.clock.monotonic()
-        if self._meaning is not None and self._meaning.usable:
+        if self._index is not None and self._index.usable:
             self._worked_at = now
         elif now - self._worked_at > HAND_OFF_S:
             self._worked_at = now
             await self._host.fleet.hand_off(WORKER + DUTY)
-        with suppress(CrewletError), self._no_refill.watching():  # `search_degraded` reports it
-            while await self._pass(lease, caught_up):
-                self._no_refill.ended()
+        with suppress(CrewletError), self._refill_failures.watching():
+            # `search_degraded` reports it.
+            while await self._embed_some(lease, caught_up):
+                self._refill_failures.ended()
                 self._worked_at = self._host.clock.monotonic()
                 await asyncio.sleep(LINGER_S / 10)
 
-    async def _pass(self, lease: SeatLease, caught_up: set[str]) -> bool:
+    async def _embed_some(self, lease: SeatLease, caught_up: set[str]) -> bool:
         """Remove outdated vectors and add some missing ones. Return whether work is left.
 
         `caught_up` collects the logs whose local copy has been up to date since this node took the
         singleton. Only those are embedded.
         """
-        meaning = self._meaning
+        index = self._index
         host = self._host
         more = False
-        if meaning is None or host.settings.retention.mode != "normal":
+        if index is None or host.settings.retention.mode != "normal":
             return False
 
         def may_work() -> bool:
@@ -193,9 +194,9 @@ class VectorSearch:
         ready_logs = caught_up.intersection(one.domain for one in copies)
         indexers = {name: one for name, one in self._indexers().items() if name in ready_logs}
         for domain, indexer in indexers.items() if may_work() else ():
-            await meaning.refill.remove(domain, indexer)
-        for domain, indexer in indexers.items() if meaning.usable else ():
-            more |= await meaning.refill.add(domain, indexer, may_work)
+            await index.refill.remove(domain, indexer)
+        for domain, indexer in indexers.items() if index.usable else ():
+            more |= await index.refill.add(domain, indexer, may_work)
         return more
 
     def _indexers(self) -> dict[str, Indexer]:
@@ -210,11 +211,11 @@ class VectorSearch:
 
     async def _similar(self, domain: str, text: str) -> Similarities | None:
         """Return the documents similar to a query, or None if only its words can be searched."""
-        if self._meaning is None or self._settings is None or not text.strip():
+        if self._index is None or self._settings is None or not text.strip():
             return None
         if self._settings.model is None and not is_latin(text):
             return None
-        return await self._meaning.similar(domain, text, self._settings.min_similarity)
+        return await self._index.similar(domain, text, self._settings.min_similarity)
 
     def _embedder(self, settings: Embeddings) -> Embedder:
         if settings.model is not None:
@@ -226,12 +227,12 @@ class VectorSearch:
         folder = self._host.settings.search.model_dir
         return LocalEmbedder(folder and str(Path(folder).expanduser().absolute()))
 
-    async def _end_meaning(self) -> None:
-        meaning = self._meaning
-        self._meaning = None
-        if meaning is not None:
-            await meaning.stop()
-        self._no_queries.ended()
+    async def _stop_index(self) -> None:
+        index = self._index
+        self._index = None
+        if index is not None:
+            await index.stop()
+        self._query_failures.ended()
 
     async def _discard(self) -> None:
         """Empty the log of vectors after DISCARD_S."""

@@ -12,7 +12,7 @@ from crewlet.features.knowledge.learning.episodes import Episode, described
 from crewlet.features.knowledge.learning.in_turn import HEADING, OWN_HEADING, lines_of
 from crewlet.features.knowledge.learning.lesson import Lesson, Version
 from crewlet.features.knowledge.learning.upgrade.copies import Tagger
-from crewlet.features.knowledge.skills.tool_rules import NOT_MADE
+from crewlet.features.knowledge.skills.tool_rules import CALL_AGAIN_NOTICE
 
 pytestmark = pytest.mark.certifies(3375, 3956)
 
@@ -54,7 +54,9 @@ def texts(pad):
     """Yield each text that has copies. `pad` moves the place of a cut."""
     rows = [lesson("x", "x" * pad), KEPT, *[ERASED] * 9]
     yield str(FeatureBriefing(listed(HEADING, *rows), listed(OWN_HEADING, *rows)))
-    yield "\n\n".join([*(listed("Your lesson for this tool:", one) for one in rows), NOT_MADE])
+    yield "\n\n".join(
+        [*(listed("Your lesson for this tool:", one) for one in rows), CALL_AGAIN_NOTICE]
+    )
     yield f"# The skill s\n\n{'y' * pad * 5}\n\n{listed('Your lessons for this skill:', *rows)}"
     keys = ", ".join(copies.tagged("lesson", ADA, key) for key in (SECRET * 80, SECRET))
     yield f"There is no lesson {'z' * (pad % 80)!r}. Your lessons: tone, {keys}."
@@ -111,7 +113,7 @@ def test_the_note_of_a_program_stays_short_and_then_stands_for_any_origin():
     "text",
     [
         listed(HEADING, KEPT) + "\n\nYour skills:\n- refund: How to refund (from the shop)",
-        "\n\n".join([*[listed("Your lesson for this tool:", KEPT)] * 2, NOT_MADE]),
+        "\n\n".join([*[listed("Your lesson for this tool:", KEPT)] * 2, CALL_AGAIN_NOTICE]),
         "There is no lesson 'x'. Your lessons: tone.",
         "- a page: with a list (your own)",
         described(CARL),

@@ -3,7 +3,12 @@
 import pytest
 
 from crewlet.agents.conversation.compaction import with_short_results
-from crewlet.features.knowledge.skills.tool_rules import ELSEWHERE, NOT_MADE, Rule, _for_model
+from crewlet.features.knowledge.skills.tool_rules import (
+    CALL_AGAIN_NOTICE,
+    RULES_ELSEWHERE_NOTICE,
+    Rule,
+    _unread_by_model,
+)
 from tests.features.knowledge.learning.school import attend, calls
 
 from .shelf import SKILLED, made, results, shelve
@@ -18,8 +23,12 @@ def test_no_call_of_the_first_answer_is_made_and_the_next_one_is():
         other = ("label", {"result": "another"})
         await school.send("go", calls(LABEL, other, ("fetch", {})), calls(LABEL), conversation="c")
         shown, second, fetched, labelled = results(school)
-        assert "Use kind/bug." in shown and shown.endswith(NOT_MADE)
-        assert (second, fetched, labelled) == (f"{ELSEWHERE}\n\n{NOT_MADE}", "ok", "labelled")
+        assert "Use kind/bug." in shown and shown.endswith(CALL_AGAIN_NOTICE)
+        assert (second, fetched, labelled) == (
+            f"{RULES_ELSEWHERE_NOTICE}\n\n{CALL_AGAIN_NOTICE}",
+            "ok",
+            "labelled",
+        )
         assert await made(school) == ["fetch", "label"]
         blocked = await school.bodies("phase.tool_skill_blocked")
         assert [(one["tool"], one["skills"]) for one in blocked] == [("label", ["labels"])] * 2
@@ -66,7 +75,11 @@ def test_a_loaded_skill_and_that_of_another_seat_hold_nothing_back():
 
 def test_after_a_compaction_the_text_is_shown_again():
     rules = [Rule(text="Check CI. " * 50)]
-    shown = {"role": "tool", "tool_call_id": "1", "content": f"{rules[0].text}\n\n{NOT_MADE}"}
+    shown = {
+        "role": "tool",
+        "tool_call_id": "1",
+        "content": f"{rules[0].text}\n\n{CALL_AGAIN_NOTICE}",
+    }
     answer = {"role": "assistant", "content": ""}
-    assert _for_model([answer, shown, answer], rules) == ([], [])
-    assert _for_model(with_short_results([answer, shown, answer]), rules) == (rules, rules)
+    assert _unread_by_model([answer, shown, answer], rules) == ([], [])
+    assert _unread_by_model(with_short_results([answer, shown, answer]), rules) == (rules, rules)

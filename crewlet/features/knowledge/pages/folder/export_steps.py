@@ -46,9 +46,9 @@ def steps_to_export(
     for id, synced in state.pages.items():
         if not synced.file or new_paths.get(id) == synced.path:
             continue
-        if (found := _digest(root, synced.path)) is None:
+        if (file_digest := _digest(root, synced.path)) is None:
             continue
-        if found == synced.file or (force and found):
+        if file_digest == synced.file or (force and file_digest):
             steps.append(Step("remove", synced.path, id, note="its page has moved or is gone"))
         else:
             problems.append(
@@ -58,17 +58,19 @@ def steps_to_export(
     removed = {step.path for step in steps}
     folders = {base_path.rpartition("/")[0] for _, _, base_path in with_paths}
     for page, path, base_path in with_paths:
-        found = None if path in removed else _digest(root, path)
+        file_digest = None if path in removed else _digest(root, path)
         old = state.pages.get(page.id)
         if (
             old
-            and found is None
+            and file_digest is None
             and base_path in folders
             and _is_only_a_folder(page, base_path, old)
         ):
             steps.append(Step("unchanged", old.path, page.id, old))
             continue
-        step = _step(page, path, base_path, old if old and old.path == path else None, found, force)
+        step = _step(
+            page, path, base_path, old if old and old.path == path else None, file_digest, force
+        )
         if isinstance(step, str):
             problems.append(f"{path}: {step}")
         else:
@@ -84,12 +86,17 @@ def _is_only_a_folder(page: Remote, base_path: str, old: SyncedPage) -> bool:
 
 
 def _step(
-    page: Remote, path: str, base_path: str, old: SyncedPage | None, found: str | None, force: bool
+    page: Remote,
+    path: str,
+    base_path: str,
+    old: SyncedPage | None,
+    file_digest: str | None,
+    force: bool,
 ) -> Step | str:
     """Return the step for one page, or a text that says what prevents it.
 
-    `old` is its record from the last import or export. `found` is the result of `_digest` for its
-    path.
+    `old` is its record from the last import or export. `file_digest` is the result of `_digest` for
+    its path.
     """
     content = page.content
     fields = {"title": content.title, page_file.ID: page.id}
@@ -104,19 +111,19 @@ def _step(
         file=digest_of(data),
         content=content.digest,
     )
-    if found == "":  # see `_digest`; None means that there is no file
+    if file_digest == "":  # see `_digest`; None means that there is no file
         return "a folder, a file or a symbolic link is in the way; move it"
-    if found == synced.file:
+    if file_digest == synced.file:
         return Step("unchanged", path, page.id, synced)
-    if found is None or force:
+    if file_digest is None or force:
         return Step("write", path, page.id, synced, data)
     if old is None:
         return "this file exists and is not from an export; move it, or overwrite it with --force"
     if old.content == content.digest:
-        if found == old.file:
+        if file_digest == old.file:
             return Step("unchanged", path, page.id, old)
         return Step("skip", path, page.id, old, note="the file is newer; import it")
-    if found == old.file:
+    if file_digest == old.file:
         return Step("write", path, page.id, synced, data)
     return (
         f"both the file and the page have changed; see `crewlet page diff {page.id} --from "
@@ -142,27 +149,27 @@ def _with_paths(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Rem
     renamed or moved. If a new name is taken, the page's id is added to it.
     """
     live = {id: page for id, page in pages.items() if not page.trashed}
-    below: dict[str, list[Remote]] = defaultdict(list)
+    children: dict[str, list[Remote]] = defaultdict(list)
     for page in sorted(live.values(), key=lambda page: page.content.title):
-        below[page.content.parent if page.content.parent in live else ""].append(page)
+        children[page.content.parent if page.content.parent in live else ""].append(page)
     to_visit = [("", "")]  # a parent's id, and the folder of its children; it grows in the loop
     taken = set()
     for parent, folder in to_visit:
-        kept = {
+        unmoved = {
             page.id: old
-            for page in below[parent]
+            for page in children[parent]
             if (old := state.pages.get(page.id)) is not None
             and old.title == page.content.title
             and old.base_path.rpartition("/")[0] == folder.removesuffix("/")
         }
         # Names are compared as a file system that ignores case and accents does.
         taken |= {
-            names.canonical(name) for old in kept.values() for name in (old.path, old.base_path)
+            names.canonical(name) for old in unmoved.values() for name in (old.path, old.base_path)
         }
-        for page in below[parent]:
-            if page.id in kept:
-                base_path = kept[page.id].base_path
-                path = kept[page.id].path if kept[page.id].file else f"{base_path}.md"
+        for page in children[parent]:
+            if page.id in unmoved:
+                base_path = unmoved[page.id].base_path
+                path = unmoved[page.id].path if unmoved[page.id].file else f"{base_path}.md"
                 taken.add(names.canonical(path))
             else:
                 base_path = folder + stem_for(page.content.title)

@@ -56,7 +56,7 @@ class FileLinks:
         self._by_end: dict[str, list[Local]] = defaultdict(list)
         self._by_alias: dict[str, Local] = {}
         for file in files:
-            for path in {_key(file.path), _key(file.base_path)}:
+            for path in {_path_key(file.path), _path_key(file.base_path)}:
                 self._by_path.setdefault(path, file)
                 parts = path.split("/")
                 for start in range(len(parts)):
@@ -100,15 +100,17 @@ class FileLinks:
         # The text of an exported file is its page's, whose links name titles already.
         if found is not None and page_file.ID not in file.fields:
             in_table = link.string.lstrip().startswith("|") or "\\|" in link[0]
-            for text in (link[0], *_forms(found.title, section, label, in_table=in_table)):
-                if self._leads(text) == [("", names.canonical(found.title))]:
+            for text in (link[0], *_link_spellings(found.title, section, label, in_table=in_table)):
+                if self._link_targets(text) == [("", names.canonical(found.title))]:
                     return text
-        resolves = any(space or title in self._titles for space, title in self._leads(link[0]))
+        resolves = any(
+            space or title in self._titles for space, title in self._link_targets(link[0])
+        )
         if not resolves and (found is not None or not _OTHER_FILE.search(name)):
             dead[name] = None
         return link[0]
 
-    def _leads(self, text: str) -> list[tuple[str, str]]:
+    def _link_targets(self, text: str) -> list[tuple[str, str]]:
         """Return the space and canonical title of each link that a page would find in `text`."""
         return [(link.space, link.canonical) for link in markup.links(text, self._spaces)]
 
@@ -119,8 +121,8 @@ class FileLinks:
         among the files' aliases.
         """
         here = posixpath.dirname(source.path)
-        key = _key(name)
-        found = self._by_path.get(_key(posixpath.join(here, name))) or self._by_path.get(key)
+        key = _path_key(name)
+        found = self._by_path.get(_path_key(posixpath.join(here, name))) or self._by_path.get(key)
         if (found is None and key not in INDEX_STEMS) or (is_wiki and found and found.body is None):
             ends = self._by_end.get(key, ())
             found = min(ends, key=lambda one: (one.body is None, one.path.count("/")), default=None)
@@ -129,13 +131,13 @@ class FileLinks:
         return found
 
 
-def _key(path: str) -> str:
+def _path_key(path: str) -> str:
     """Return the form in which paths are compared: canonical, and without a Markdown suffix."""
     stem, suffix = posixpath.splitext(path := posixpath.normpath(path).strip("/"))
     return names.canonical(stem if suffix.lower() in SUFFIXES else path)
 
 
-def _forms(title: str, section: str, label: str, *, in_table: bool) -> tuple[str, str]:
+def _link_spellings(title: str, section: str, label: str, *, in_table: bool) -> tuple[str, str]:
     """Return a wiki link and a Markdown link to a title.
 
     The second is needed for a title that contains brackets, a bar or a hash.

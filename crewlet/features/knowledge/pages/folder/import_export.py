@@ -15,7 +15,7 @@ from crewlet.features.knowledge.pages import names
 from crewlet.features.knowledge.pages.folder import state
 from crewlet.features.knowledge.pages.folder.export_steps import steps_to_export
 from crewlet.features.knowledge.pages.folder.file_links import FileLinks
-from crewlet.features.knowledge.pages.folder.import_steps import ImportPlan, Step, placeholder
+from crewlet.features.knowledge.pages.folder.import_steps import ImportSteps, Step, placeholder
 from crewlet.features.knowledge.pages.folder.scan import Local, Scan
 from crewlet.features.knowledge.pages.folder.state import (
     Content,
@@ -58,12 +58,14 @@ def _fetch(client: Client, folder: Path, space: str) -> tuple[dict[str, Remote],
 
     The pages include those in the trash. The reply lists the company's spaces, seats and roles.
     """
-    known = client.read("page.names", {})
-    last = state.load(folder)
-    space = names.space_key(space) or last.space or known["default_space"]
-    if space not in known["spaces"]:
+    company_names = client.read("page.names", {})
+    last_state = state.load(folder)
+    space = names.space_key(space) or last_state.space or company_names["default_space"]
+    if space not in company_names["spaces"]:
         problem = f"there is no space {space[:64]!r}" if space else "the company has several spaces"
-        raise FolderRefused(f"{problem}; name one with --space: {', '.join(known['spaces'])}")
+        raise FolderRefused(
+            f"{problem}; name one with --space: {', '.join(company_names['spaces'])}"
+        )
     listed = [*_list(client, space, trashed=False), *_list(client, space, trashed=True)]
     # Take the log's position once, after the lists. Each page is then read at that position or
     # later, without another wait for the log's end.
@@ -77,7 +79,7 @@ def _fetch(client: Client, folder: Path, space: str) -> tuple[dict[str, Remote],
         if page["space"] == space:
             fields = {name: page[name] for name in ("id", "version", "by", "trashed")}
             pages[page["id"]] = Remote(**fields, content=content)
-    return pages, last.about(space, pages), known
+    return pages, last_state.about(space, pages), company_names
 
 
 def _list(client: Client, space: str, *, trashed: bool) -> list[Json]:
@@ -97,20 +99,24 @@ def _list(client: Client, space: str, *, trashed: bool) -> list[Json]:
 
 
 def _prepared(
-    files: list[Local], pages: Mapping[str, Remote], last: State, known: Json
+    files: list[Local], pages: Mapping[str, Remote], last_state: State, company_names: Json
 ) -> list[Local]:
     """Return the files with the titles, owners and texts that their pages get.
 
     An owner that names a role and no seat is replaced by that role's seat.
     """
-    files = with_unique_titles(files, last)
+    files = with_unique_titles(files, last_state)
     titles = [names.canonical(page.content.title) for page in pages.values() if not page.trashed]
-    links = FileLinks(files, titles, known["spaces"])
-    roles = known["roles"]
+    links = FileLinks(files, titles, company_names["spaces"])
+    roles = company_names["roles"]
     prepared = []
     for file in map(links.linked, files):
         owner = file.fields.get("owner")
-        by_role = {"owner": roles[owner]} if owner in roles and owner not in known["seats"] else {}
+        by_role = (
+            {"owner": roles[owner]}
+            if owner in roles and owner not in company_names["seats"]
+            else {}
+        )
         prepared.append(replace(file, fields={**file.fields, **by_role}))
     return prepared
 
@@ -148,9 +154,11 @@ class Import:
             raise FolderRefused(*scan.problems)
         if not scan.pages:
             raise FolderRefused(f"{folder}: has no files named *.md or *.markdown")
-        pages, self._state, known = _fetch(client, folder, space)
-        files = _prepared(scan.pages, pages, self._state, known)
-        self._steps = ImportPlan(files, pages, self._state, known["seats"], force=force).steps
+        pages, self._state, company_names = _fetch(client, folder, space)
+        files = _prepared(scan.pages, pages, self._state, company_names)
+        self._steps = ImportSteps(
+            files, pages, self._state, company_names["seats"], force=force
+        ).steps
         self.rows = [_import_row(step) for step in self._steps]
         matched = {row["id"] for row in self.rows}
         self.rows += (_row("skip", path, note=why) for path, why in scan.skipped.items())
@@ -203,8 +211,8 @@ class Import:
             reply = {"id": page.id, "version": page.version}
         # The file of a page that was purged now belongs to a new one.
         if page is None:
-            known = self._state.pages
-            self._state.pages = {id: one for id, one in known.items() if one.path != local.path}
+            synced = self._state.pages
+            self._state.pages = {id: one for id, one in synced.items() if one.path != local.path}
         self._state.pages[reply["id"]] = SyncedPage(
             path=local.path,
             base_path=local.base_path,

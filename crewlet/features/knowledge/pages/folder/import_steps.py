@@ -48,7 +48,7 @@ class _Problem(Exception):
     pass
 
 
-class ImportPlan:
+class ImportSteps:
     """Works out an import when it is created, or raises FolderRefused with all its problems.
 
     `steps` has parents before their children.

@@ -71,7 +71,7 @@ class Scan:
         self._base_paths = base_paths
         self.problems: list[str] = []
         self.skipped: dict[str, str] = {}
-        self.pages = self._below("", *self._entries(root), depth=1)
+        self.pages = self._pages_below("", *self._entries(root), depth=1)
         self._check_unique()
 
     def _relative(self, path: Path) -> str:
@@ -97,7 +97,7 @@ class Scan:
                 self.skipped[self._relative(path)] = "not a Markdown file"
         return files, folders
 
-    def _below(
+    def _pages_below(
         self, parent: str, files: list[Path], folders: list[Path], *, depth: int
     ) -> list[Local]:
         """Return the pages for these files and folders, and for all below them.
@@ -108,20 +108,20 @@ class Scan:
             problem = f"pages can be nested at most {names.MAX_DEPTH} levels deep"
             self.problems.append(f"{self._relative(files[0])}: {problem}")
         pages = []
-        beside = set()
+        file_stems = set()
         for path in files:
-            own_base_path = path if path.stem in beside else path.with_suffix("")
+            own_base_path = path if path.stem in file_stems else path.with_suffix("")
             pages.append(self._file(path, own_base_path, parent))
-            beside.add(own_base_path.name)
+            file_stems.add(own_base_path.name)
         for folder in folders:
-            inner, deeper = self._entries(folder)
-            index = None if folder.name in beside else self._index(folder, inner)
+            subfolder_files, subfolders = self._entries(folder)
+            index = None if folder.name in file_stems else self._index_file(folder, subfolder_files)
             base_path = self._relative(folder)
-            inner = [path for path in inner if path != index]
-            children = self._below(base_path, inner, deeper, depth=depth + 1)
+            subfolder_files = [path for path in subfolder_files if path != index]
+            children = self._pages_below(base_path, subfolder_files, subfolders, depth=depth + 1)
             if index is not None:
                 pages.append(self._file(index, folder, parent))
-            elif children and folder.name not in beside:
+            elif children and folder.name not in file_stems:
                 title = self._title(_name(folder), f"{base_path}/")
                 pages.append(
                     Local(path=f"{base_path}/", base_path=base_path, parent=parent, title=title)
@@ -129,7 +129,7 @@ class Scan:
             pages += children
         return pages
 
-    def _index(self, folder: Path, files: list[Path]) -> Path | None:
+    def _index_file(self, folder: Path, files: list[Path]) -> Path | None:
         """Return the file inside a folder that is the folder's own page, or None.
 
         That is an index file, or else a file named like the folder that was not a page of its own

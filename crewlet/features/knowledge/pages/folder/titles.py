@@ -21,7 +21,7 @@ def with_unique_titles(files: list[Local], state: State) -> list[Local]:
     plain title goes to a file that was exported from a page, and then to the one nearest to the
     top.
     """
-    last = {page.base_path: page.title for page in state.pages.values()}
+    last_titles = {page.base_path: page.title for page in state.pages.values()}
     ordered = sorted(files, key=lambda one: (ID not in one.fields, one.base_path.count("/")))
     titles: dict[str, str] = {}
     taken: set[str] = set()
@@ -37,17 +37,17 @@ def with_unique_titles(files: list[Local], state: State) -> list[Local]:
         return file.base_path in titles
 
     for file in ordered:
-        if (title := last.get(file.base_path)) and _is_form_of(file, title):
+        if (title := last_titles.get(file.base_path)) and _is_form_of(file, title):
             give(file, title)
     for file in ordered:
         give(file, file.title)
     for file in ordered:
         # `any` stops at the first title that is free.
-        any(give(file, _with(file.title, part)) for part in _parts(file, count(2)))
-    return [_titled(file, titles[file.base_path]) for file in files]
+        any(give(file, _with_suffix(file.title, suffix)) for suffix in _suffixes(file, count(2)))
+    return [_retitled(file, titles[file.base_path]) for file in files]
 
 
-def _parts(file: Local, numbers: Iterator[int]) -> Iterator[str]:
+def _suffixes(file: Local, numbers: Iterator[int]) -> Iterator[str]:
     """Yield what may be added to the file's title: ever more of its folders, and then `numbers`.
 
     Folders are joined by commas, because a slash in a link can name a space.
@@ -58,19 +58,21 @@ def _parts(file: Local, numbers: Iterator[int]) -> Iterator[str]:
     yield from map(str, numbers)
 
 
-def _with(title: str, part: str) -> str:
-    return f"{title[: names.MAX_TITLE_CHARS - len(part) - 3]} ({part})"
+def _with_suffix(title: str, suffix: str) -> str:
+    return f"{title[: names.MAX_TITLE_CHARS - len(suffix) - 3]} ({suffix})"
 
 
 def _is_form_of(file: Local, title: str) -> bool:
-    """Whether `title` is the file's own title, or that title with an addition from `_parts`."""
+    """Whether `title` is the file's own title, or that title with an addition from `_suffixes`."""
     number = title.rpartition("(")[2].removesuffix(")")
-    parts = _parts(file, iter([int(number)] if number.isdecimal() else []))
-    added = ID not in file.fields and any(title == _with(file.title, part) for part in parts)
+    parts = _suffixes(file, iter([int(number)] if number.isdecimal() else []))
+    added = ID not in file.fields and any(
+        title == _with_suffix(file.title, suffix) for suffix in parts
+    )
     return title == file.title or added
 
 
-def _titled(file: Local, title: str) -> Local:
+def _retitled(file: Local, title: str) -> Local:
     if title == file.title:
         return file
     note = f"titled {title!r}: {file.title!r} is taken"
