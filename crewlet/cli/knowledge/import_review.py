@@ -37,7 +37,7 @@ class ImportReview:
 
     def _read(self, summary: Json) -> None:
         self._version = summary["version"]
-        rows = {}
+        rows: Json = {}
         after = "" if summary["row_count"] and any(row.id for row in self._sheet.rows) else None
         while after is not None:
             query = {"store": self._store, "limit": MAX_ROWS, "after": after}

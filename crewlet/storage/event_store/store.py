@@ -249,7 +249,7 @@ class EventStore:
 
         Raises ReadTooSlow.
         """
-        read = partial(Reader.conversation, kept=self._sums, wanted=filter, floor=floor)
+        read = partial(Reader.conversation, cache=self._sums, wanted=filter, floor=floor)
         try:
             return await self._read(read)
         except ReadTooSlow:  # the second read goes on where the first has stopped
