@@ -288,3 +288,14 @@ def test_words_after_automerge_are_no_task_if_its_item_was_open_then(auto, is_go
     assert not auto.history.is_open("ENG-1")
     auto.set("ada", "ENG-2", assignee="dev")
     assert outcome(auto, "ENG-2") == expected
+
+
+@pytest.mark.certifies(3504)
+def test_a_no_counts_for_the_passed_change_although_the_agent_has_pushed_it_again(ask):
+    ask.file("ada", assignee="lead")
+    lead_files_a_part(ask)
+    ask.comment("ada", "ENG-1", "Use tabs", automerge=True)
+    ask.works("dev")
+    ask.refuse("ada", "ENG-2", "Use minutes", automerge=True)
+    ask.pushes(same=True)
+    assert outcome(ask, "ENG-2") == "asks"

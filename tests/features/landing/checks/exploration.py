@@ -209,6 +209,7 @@ def _plain(landing):
         yes=landing.yes and replace(landing.yes, commit="head", despite=""),
         acts=(),  # these count only with a pull request, objections or `automerge`
         refused=(),
+        earlier_passes=(),
         words=None,
         offer="",
         reason="",

@@ -277,6 +277,8 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     claim: str = ""
     """The commit that the agent has called finished. News for the agent clears it."""
     passed: Pass | None = None
+    earlier_passes: tuple[tuple[str, datetime], ...] = ()
+    """The unmerged commits before the head that have passed, each with that time."""
     taken: tuple[HandledComment, ...] = ()
     """What the latest commands and courtesy in comments have done. That never changes."""
     chat: str = ""

@@ -143,13 +143,28 @@ def with_refusal(landing: Landing) -> Landing:
     )
 
 
+def refused_commits(landing: Landing, consent: Consent) -> tuple[str, ...]:
+    """Return the commits that people have refused. A no is for the last one that had passed.
+
+    The agent may have pushed again before the node reads that no.
+    """
+    passes = _passes(landing)
+    noes = (one for one in consent.acts if one.effect == "no")
+    before = ([commit for commit, at in passes if at <= no.at] for no in noes)
+    meant = (commits[-1] for commits in before if commits)
+    return tuple(dict.fromkeys((*landing.refused, *meant)))[-MAX_ACTS:]
+
+
+def _passes(landing: Landing) -> tuple[tuple[str, datetime], ...]:
+    last = [(landing.head, landing.passed.at)] if landing.passed else []
+    return (*landing.earlier_passes, *last)[-MAX_ACTS:]
+
+
 def after_acts(landing: Landing, consent: Consent) -> Landing:
     """Note a no to the passed commit, and end a yes that is not for all that people have done."""
     if landing.state in ENDED:
         return landing
-    noes = (one for one in consent.acts if one.effect == "no")
-    if landing.passed is not None and any(landing.passed.at <= one.at for one in noes):
-        landing = with_refusal(landing)
+    landing = replace(landing, refused=refused_commits(landing, consent))
     if (yes := landing.yes) is None or (act := consent.ending(yes)) is None:
         return landing
     why = sentences.yes_ended if is_later(act, yes) else sentences.yes_was_blind
@@ -378,9 +393,9 @@ def _shortened(landing: Landing) -> Landing:
 def with_new_work(landing: Landing, work: Work) -> Landing:
     """Begin again with a new change, for which neither the verdict nor a yes holds."""
     work = replace(work, check=None)
-    landing = replace(landing, passed=None)
+    landing = replace(landing, passed=None, earlier_passes=_passes(landing))
     if landing.state == "merged":  # a merged landing keeps this count until now, for the report
-        landing = replace(landing, rejections=0)
+        landing = replace(landing, rejections=0, earlier_passes=())
     return replace(
         with_state(landing, "pushed"), work=work, request="", yes=None, rechecks=0, opinion=None
     )

@@ -6,7 +6,7 @@ push, because a check may take long.
 """
 
 import hashlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -32,6 +32,7 @@ from crewlet.features.landing.checks.machine import inputs, retries, sentences
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.machine.transitions import refused_commits
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.features.landing.checks.merging.controller import Apply, LandingController
 from crewlet.features.landing.checks.merging.moves import moves_of
@@ -226,9 +227,8 @@ class Merger:
         await self._confirm()
         spec = self.runner.spec
         holds = HoldFinder(self._host, self.landing.seat, exact=True)
-        is_refused = bool(self.landing.refused and found.verdict == "passed") and await is_among(
-            await self.runner.repository(), found.base, found.head, self.landing.refused
-        )
+        refused = self.landing.refused
+        is_refused = await self._is_among(found, refused)
         if found.verdict == "unchanged":
             goals = await holds.finished_goals(self.landing)
             self.landing = await apply(inputs.Unchanged(found, spec.merge, goals))
@@ -240,6 +240,8 @@ class Merger:
         hold = await holds.first(self.landing) if spec.merges else None
         landing = self._controller.landings.get(self.landing.id, self.landing)
         consent = await consent_from(holds.reads, landing) if spec.merges else Consent()
+        unnoted = [one for one in refused_commits(landing, consent) if one not in refused]
+        is_refused = is_refused or await self._is_among(found, unnoted)
         is_paused = consent.mode(spec.merge) == "auto" and await self._host.is_paused(landing.seat)
         for move in await moves_of(holds.reads, self.landing):
             self.landing = await apply(inputs.MovedBack(move))
@@ -258,6 +260,14 @@ class Merger:
         )
         self.landing = await apply(passed)
         return self.landing.check or found
+
+    async def _is_among(self, found: Finding, refused: Sequence[str]) -> bool:
+        """Whether passed work makes the same change as one of these commits."""
+        if not refused or found.verdict != "passed":
+            return False
+        if found.head in refused:
+            return True
+        return await is_among(await self.runner.repository(), found.base, found.head, refused)
 
     async def _doubt(self, holds: HoldFinder) -> str:
         return sentences.BRANCH_DELETED if self._is_deleted else await holds.doubt(self.landing)
