@@ -63,7 +63,7 @@ def _why_it_asks(landing: Landing, consent: Consent, merge: str) -> dict[str, st
     return {
         _last_of(consent.words): sentences.words_stand(consent.words),
         "see the item": consent.lineage.doubt if consent.lineage.blockers else consent.doubt,
-        "a finding": landing.check.doubt if landing.check and is_checked else "",
+        "a risky change": landing.check.doubt if landing.check and is_checked else "",
         "needs a person": landing.needs_person,
         "an outsider": sentences.OUTSIDER if landing.has_outsider else "",
         "its agent wants a review": sentences.WANTS_REVIEW

@@ -10,7 +10,7 @@ export const icon = "graduation-cap";
 
 export default function Row({ row }) {
   const isSkill = row.id.startsWith(`${row.handle}/skill:`);
-  return html`<li class="row">
+  return html`<li class="row" data-subject="lesson ${row.id}" data-version=${row.version}>
     <div class="grow lesson">
       <span dir="auto">${row.text}</span>
       <span class="muted small">
