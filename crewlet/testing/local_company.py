@@ -39,10 +39,10 @@ MOST_RAISES: Final = 3
 """A handler that raises this often for one request has a bug. A test may plan a retry or two."""
 
 _TESTER: Final = Caller(0, "test", role="admin")
-_HELD: Final = ("budget", "paused", "held", "quiesced", "run")
+_WAITING_STATES: Final = ("budget", "paused", "held", "quiesced", "run")
 """The states of a seat whose messages wait for a person, a run or another day."""
 
-_VERBS: Final = {
+_VERB_BY_TOOL: Final = {
     "work_list": ("read", "work.ls"),
     "work_get": ("read", "work.show"),
     "work_create": ("write", "work.new"),
@@ -163,34 +163,36 @@ class LocalCompany:
         after `timeout_s`. An error of the model's script is raised as it is.
         """
         clock = asyncio.get_running_loop().time
-        quiet_at = None
-        until = clock() + timeout_s
+        events_when_quiet = None
+        deadline = clock() + timeout_s
         while True:
-            busy = await self._busy()
-            self._check(failures)
-            if not busy and quiet_at == self._events:  # else a message may have moved meanwhile
+            busy = await self._unfinished_work()
+            self._raise_errors(failures)
+            if (
+                not busy and events_when_quiet == self._events
+            ):  # else a message may have moved meanwhile
                 return
-            if busy and clock() >= until:
+            if busy and clock() >= deadline:
                 raise AssertionError(f"the company is not idle after {timeout_s:g} s: {busy}")
-            quiet_at = None if busy else self._events
+            events_when_quiet = None if busy else self._events
             await asyncio.sleep(POLL_S)
 
-    def _check(self, failures: bool) -> None:
+    def _raise_errors(self, failures: bool) -> None:
         """Raise an error of the model's script and, unless `failures` are expected, of a turn."""
         if self.model.errors:
             raise self.model.errors.pop(0)
-        new = self.turns[self._checked :]
+        new_turns = self.turns[self._checked :]
         self._checked = len(self.turns)
-        for one in () if failures else new:
-            if one.outcome in ("nak", "abandon"):
-                why = one.traceback or one.reason
-                raise AssertionError(f"a turn of {one.agent_role} failed: {why}")
+        for turn in () if failures else new_turns:
+            if turn.outcome in ("nak", "abandon"):
+                cause = turn.traceback or turn.reason
+                raise AssertionError(f"a turn of {turn.agent_role} failed: {cause}")
         parts = self.node.parts
         for seat in () if failures else self.node.company.agents():
             if (outage := parts.outages.holding(seat.handle)) and outage.hold == "setup":
                 raise AssertionError(f"{seat.handle} is not set up correctly: {outage.reason}")
 
-    async def _busy(self) -> str:
+    async def _unfinished_work(self) -> str:
         """Describe some unfinished work, or return "" if there is none.
 
         The checks follow the order in which work moves: wakes, mailboxes, turns.
@@ -202,7 +204,9 @@ class LocalCompany:
         for box in await parts.broker.list("crewlet.>"):
             state = states.get(topics.handle_of(box.mailbox.topic) or "", "")
             is_inbox = box.mailbox.topic.endswith(".inbox")
-            if box.waiting + box.in_flight and not (is_inbox and state in (*_HELD, "setup")):
+            if box.waiting + box.in_flight and not (
+                is_inbox and state in (*_WAITING_STATES, "setup")
+            ):
                 return f"{box.mailbox.topic} has messages ({state or 'shared'})"
         return "a turn is running" if parts.turns.all_running() else ""
 
@@ -212,7 +216,7 @@ class LocalCompany:
             self.turns.append(event.read(AgentTurnCompleted))
 
     async def _call_domain(self, tool: str, arguments: Mapping[str, Any]) -> Reply:
-        kind, verb = _VERBS[tool]
+        kind, verb = _VERB_BY_TOOL[tool]
         verb = "page.set" if tool == "page_write" and "page" in arguments else verb
         reply: Reply = (await self.ask(f"state.{kind}", verb=verb, args=dict(arguments)))[0]
         return reply
@@ -231,14 +235,16 @@ async def company(
     such as `billing__refund` to functions, which replace the tool servers. Python handlers and
     commands run as they are. Integrations, schedules and workspaces are off, and no key is needed.
     """
-    given, folder = loaded(file)
+    declared, folder = loaded(file)
     script = model or ScriptedModel()
     loop = asyncio.get_running_loop()
-    added = Parts(tools=(FunctionTools(given, tools or {}),))
+    tool_parts = Parts(tools=(FunctionTools(declared, tools or {}),))
     clock = LoopClock(loop) if isinstance(loop, VirtualTime) else SystemClock()
-    cut_off = offline(given, lambda spec: spec.program is not None)
+    offline_company = offline(declared, lambda spec: spec.program is not None)
     with standing_in(script):
-        node = node_of(cut_off, folder, MemoryBroker(now=clock.now).client("test"), clock, added)
+        node = node_of(
+            offline_company, folder, MemoryBroker(now=clock.now).client("test"), clock, tool_parts
+        )
         async with node:
             try:
                 yield LocalCompany(node, script)

@@ -127,7 +127,7 @@ class FunctionTools:
             )
 
     def _offered(self, seat: Seat) -> list[Tool]:
-        found = []
+        tools = []
         for server in seat.tools:
             prefix = f"{server.name}__"
             listing = [
@@ -135,8 +135,8 @@ class FunctionTools:
                 for name in self._functions
                 if name.startswith(prefix)
             ]
-            found += [one.tool for one in offered_by(server, listing)]
-        return found
+            tools += [one.tool for one in offered_by(server, listing)]
+        return tools
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
         return self._tools.get(turn.seat.handle, ())

@@ -131,20 +131,20 @@ def simulate(
     reproducible, ValueError for invalid arguments and ConfigError for an invalid file. An
     invariant's exception propagates unless it is a failed assertion.
     """
-    numbers = _checked_input(seeds, minutes, profile)
+    seed_list = _checked_input(seeds, minutes, profile)
     workload = Workload(texts, {} if signals is None else signals, results)
-    makes = _maker(handler, invariants, make)
-    this = Player(_checked_company(company), makes, workload, minutes, compares=compare)
-    campaign = partial(_campaign, this, numbers, profile, make or handler, make is not None)
+    maker = _maker(handler, invariants, make)
+    player = Player(_checked_company(company), maker, workload, minutes, compares=compare)
+    campaign = partial(_campaign, player, seed_list, profile, make or handler, make is not None)
     try:
         return campaign(shrinking=shrinking)
     except NeedsNodes:
-        this.on_nodes = True
+        player.on_nodes = True
     return campaign(shrinking=shrinking)
 
 
 def _campaign(
-    this: Player,
+    player: Player,
     seeds: Sequence[int],
     profile: Profile,
     function: Callable[..., object] | None,
@@ -154,24 +154,24 @@ def _campaign(
 ) -> Report:
     """Play each seed. `function` is the user's `make` if `makes`, else the handler."""
     campaign = Campaign()
-    played = []
+    outcomes = []
     failures = dict[str, int]()
     set_order_checked = False
     for seed in seeds:
-        whole = this.plan(seed, profile)
-        first = seed == seeds[0]
-        one = this.run(whole, keep=first)
-        if one.outcome.violations:
-            one = _smallest(one, this) if shrinking else one
-            again = _rerun_hint(whole, this.minutes, "make=make" if makes else "handler")
-            raise Promise(one.outcome, one.plan, [*one.failures.lines, again], one.timeline)
-        if first and one.is_repeatable:
-            _compare(seed, one, this.run(whole, keep=True))
-            set_order_checked = _compare_processes(this, whole, function, makes, one.cpu_s)
-        campaign.add(one.outcome, one.cpu_s)
-        played.append(one.outcome)
-        failures = added(failures, one.failures.counts)
-    return Report(campaign.end(), tuple(played), failures, set_order_checked, this.unchecked)
+        full_plan = player.plan(seed, profile)
+        is_first = seed == seeds[0]
+        run = player.run(full_plan, keep=is_first)
+        if run.outcome.violations:
+            run = _smallest(run, player) if shrinking else run
+            hint = _rerun_hint(full_plan, player.minutes, "make=make" if makes else "handler")
+            raise Promise(run.outcome, run.plan, [*run.failures.lines, hint], run.timeline)
+        if is_first and run.is_repeatable:
+            _compare(seed, run, player.run(full_plan, keep=True))
+            set_order_checked = _compare_processes(player, full_plan, function, makes, run.cpu_s)
+        campaign.add(run.outcome, run.cpu_s)
+        outcomes.append(run.outcome)
+        failures = added(failures, run.failures.counts)
+    return Report(campaign.end(), tuple(outcomes), failures, set_order_checked, player.unchecked)
 
 
 def _checked_input(seeds: Iterable[int], minutes: float, profile: str) -> list[int]:
@@ -207,8 +207,8 @@ def _maker(
     if (handler is None) == (make is None) or (make is not None and invariants is not None):
         raise ValueError("pass either handler or make; with make, omit invariants")
     if make is None:
-        given = _checked_made((handler, {} if invariants is None else invariants))
-        return lambda: given
+        pair = _checked_made((handler, {} if invariants is None else invariants))
+        return lambda: pair
     if not callable(make):
         raise ValueError(f"make={make!r} must be a function that returns (handler, invariants)")
     return lambda: _checked_made(make())
@@ -230,8 +230,8 @@ def _compare(seed: int, one: PlayedRun, other: PlayedRun) -> None:
     """Raise Different if two runs of one seed differ, naming the first record that does."""
     if one.outcome.digest == other.outcome.digest:
         return
-    both = itertools.zip_longest(one.records, other.records)
-    here, there = next((pair for pair in both if pair[0] != pair[1]), (None, None))
+    pairs = itertools.zip_longest(one.records, other.records)
+    here, there = next((pair for pair in pairs if pair[0] != pair[1]), (None, None))
     texts = [format_record(record).strip() if record else "nothing" for record in (here, there)]
     raise Different(
         f"seed {seed} gave two different runs: {texts[0]!r} in one, {texts[1]!r} in the other. "
@@ -241,7 +241,11 @@ def _compare(seed: int, one: PlayedRun, other: PlayedRun) -> None:
 
 
 def _compare_processes(
-    this: Player, whole: Plan, function: Callable[..., object] | None, makes: bool, cpu_s: float
+    player: Player,
+    full_plan: Plan,
+    function: Callable[..., object] | None,
+    makes: bool,
+    cpu_s: float,
 ) -> bool:
     """Run the plan in child processes with different hash seeds; raise Different if they differ.
 
@@ -249,24 +253,25 @@ def _compare_processes(
     handler. The children are compared only with each other, because this process may have patched
     the module.
     """
-    found = hash_seeds.importable(function) if function else None
-    if found is None or this.on_nodes or not this.company.source_text:
+    location = hash_seeds.importable(function) if function else None
+    if location is None or player.on_nodes or not player.company.source_text:
         return False
     replay = hash_seeds.Replay(
         import_path=[str(entry) for entry in sys.path],
-        module=found[0],
-        function=found[1],
+        module=location[0],
+        function=location[1],
         makes=makes,
-        company=this.company.source_text,
-        seed=whole.seed,
-        profile=whole.profile,
-        minutes=this.minutes,
-        texts=list(this.workload.texts),
+        company=player.company.source_text,
+        seed=full_plan.seed,
+        profile=full_plan.profile,
+        minutes=player.minutes,
+        texts=list(player.workload.texts),
     )
     digests = hash_seeds.digests(replay, timeout_s=60.0 + 20 * cpu_s)
     if digests is not None and len(set(digests)) > 1:
         raise Different(
-            f"seed {whole.seed} gave different runs in two processes with different hash seeds. "
+            f"seed {full_plan.seed} gave different runs in two processes "
+            "with different hash seeds. "
             "The handler depends on the order of a set or on hash(); iterate over sorted(...)"
         )
     return digests is not None
@@ -279,8 +284,8 @@ def _replay() -> None:
         function = getattr(importlib.import_module(replay.module), replay.function)
         company = parse_company(replay.company)
         make: Callable[[], Any] = function if replay.makes else lambda: (function, {})
-        this = Player(company, make, Workload(replay.texts), replay.minutes, compares=False)
-        return this.run(this.plan(replay.seed, cast(Profile, replay.profile))).outcome.digest
+        player = Player(company, make, Workload(replay.texts), replay.minutes, compares=False)
+        return player.run(player.plan(replay.seed, cast(Profile, replay.profile))).outcome.digest
 
     hash_seeds.serve(digest)
 
@@ -313,15 +318,15 @@ def play(
     return player.run(this).outcome
 
 
-def _smallest(failed: PlayedRun, this: Player) -> PlayedRun:
+def _smallest(failed: PlayedRun, player: Player) -> PlayedRun:
     """The run of the smallest plan that first breaks the same invariant."""
-    broken = failed.outcome.violations[0].invariant
+    invariant = failed.outcome.violations[0].invariant
 
     def fails(smaller: Plan) -> bool:
         nonlocal failed
-        played = this.run(smaller)
+        played = player.run(smaller)
         violations = played.outcome.violations
-        if not violations or violations[0].invariant != broken:
+        if not violations or violations[0].invariant != invariant:
             return False
         failed = played
         return True
@@ -332,8 +337,8 @@ def _smallest(failed: PlayedRun, this: Player) -> PlayedRun:
     return failed
 
 
-def _rerun_hint(this: Plan, minutes: float, handler: str) -> str:
-    arguments = f"seeds=[{this.seed}], profile={this.profile!r}, minutes={minutes!r}"
+def _rerun_hint(failed_plan: Plan, minutes: float, handler: str) -> str:
+    arguments = f"seeds=[{failed_plan.seed}], profile={failed_plan.profile!r}, minutes={minutes!r}"
     return f"again: simulate(company, {handler}, {arguments})"
 
 

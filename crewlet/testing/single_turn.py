@@ -45,12 +45,12 @@ class _GivenSteps(Steps):
 
     async def wait(self, wanted: WaitRequest) -> Mapping[str, bytes]:
         self._claim_wait(wanted)
-        value = self._stored(wanted.name) or self._keep(wanted.name, self._given(wanted))
+        value = self._stored(wanted.name) or self._keep(wanted.name, self._value_of_wait(wanted))
         if wanted.kind == "consult":
             return {handle: as_json(answer) for handle, answer in from_json(value).items()}
         return {"": value}
 
-    def _given(self, wanted: WaitRequest) -> bytes:
+    def _value_of_wait(self, wanted: WaitRequest) -> bytes:
         if wanted.kind == "consult":
             return as_json({it: self._answer(it, text) for it, text in wanted.questions.items()})
         if wanted.kind == "signal" and (value := self._signals.get(wanted.name)) is not None:
@@ -107,15 +107,15 @@ def turn(
         )
         for text in texts
     )
-    made = Turn(
+    result = Turn(
         seat=SeatView(handle=seat, name=seat.title()) if isinstance(seat, str) else seat,
         conversation=Conversation(partition_key=conversation, conversation_identity=conversation),
         **{"turn_id": str(uuid.uuid4()), "company": "Test", "events": events, **fields},
     )
-    if steps is not None and len(made.events) > 1:
+    if steps is not None and len(result.events) > 1:
         raise ValueError("`steps` are those of one task: give the turn one text")
     # A step's key follows from its task, so the turns that share `steps` need the same task.
-    tasks = {one.id: [one.id if steps is None else f"task {id(steps)}"] for one in made.events}
-    given = _GivenSteps(made.seat.handle, tasks, steps, signals or {}, answers or {})
-    vars(made)["_steps_outside_node"] = given
-    return made
+    tasks = {one.id: [one.id if steps is None else f"task {id(steps)}"] for one in result.events}
+    given_steps = _GivenSteps(result.seat.handle, tasks, steps, signals or {}, answers or {})
+    vars(result)["_steps_outside_node"] = given_steps
+    return result

@@ -17,13 +17,13 @@ from crewlet.testing.conformance.harness import SOON_S, Harness, Table, now, pas
 
 CASES: Final = Table()
 
-MANY: Final = 64
+MOST_CONCURRENT_REQUESTS: Final = 64
 """Requests that one responder handles at the same time (`crewlet.broker.port`)."""
 
 Answer = Callable[[bytes], Awaitable[bytes]]
 
 
-def _says(text: str) -> Answer:
+def _responder(text: str) -> Answer:
     """Return a responder that answers `TEXT:QUESTION`."""
 
     async def answer(question: bytes) -> bytes:
@@ -69,9 +69,9 @@ async def every_server_answers_across_clients(harness: Harness) -> None:
     one = await harness.client()
     two = await harness.client()
     subject = topics.question(harness.name())
-    await one.serve(subject, _says("a"))
-    await two.serve(subject, _says("b"))
-    await two.serve(subject, _says("c"))
+    await one.serve(subject, _responder("a"))
+    await two.serve(subject, _responder("b"))
+    await two.serve(subject, _responder("c"))
     for client in (one, two):
         assert sorted(await _ask(client, subject, wanted=3)) == ["a:q", "b:q", "c:q"]
 
@@ -81,7 +81,7 @@ async def an_asker_has_as_many_answers_as_it_wants_and_at_once(harness: Harness)
     client = await harness.client()
     subject = topics.question(harness.name())
     for text in "abc":
-        await client.serve(subject, _says(text))
+        await client.serve(subject, _responder(text))
     began = now()
     assert len(await _ask(client, subject, wanted=2)) == 2
     assert len(await _ask(client, subject)) == 1
@@ -93,7 +93,7 @@ async def an_asker_has_as_many_answers_as_it_wants_and_at_once(harness: Harness)
 async def fewer_answers_than_wanted_are_no_error(harness: Harness) -> None:
     client = await harness.client()
     subject = topics.question(harness.name())
-    await client.serve(subject, _says("a"))
+    await client.serve(subject, _responder("a"))
     began = now()
     within_s = 0.3 + harness.slack_s
     assert await _ask(client, subject, wanted=3, within_s=within_s) == ["a:q"]
@@ -104,7 +104,7 @@ async def fewer_answers_than_wanted_are_no_error(harness: Harness) -> None:
 async def nobody_serving_is_an_empty_answer_at_once(harness: Harness) -> None:
     client = await harness.client()
     name = harness.name()
-    await client.serve(topics.question(f"{name}.other"), _says("other"))
+    await client.serve(topics.question(f"{name}.other"), _responder("other"))
     began = now()
     assert await _ask(client, topics.question(name), wanted=2) == []
     assert now() - began < SOON_S / 2
@@ -117,7 +117,7 @@ async def two_who_answer_alike_are_two(harness: Harness) -> None:
     two = await harness.client()
     subject = topics.question(harness.name())
     for client in (one, two):
-        await client.serve(subject, _says("same"))
+        await client.serve(subject, _responder("same"))
     assert await _ask(one, subject, wanted=2) == ["same:q", "same:q"]
 
 
@@ -128,7 +128,7 @@ async def a_slow_server_blocks_nobody(harness: Harness) -> None:
     subject = topics.question(harness.name())
     slow = Slow()
     await one.serve(subject, slow.answer)
-    await one.serve(subject, _says("quick"))
+    await one.serve(subject, _responder("quick"))
     for asker in (one, two, two):
         assert await _ask(asker, subject) == ["quick:q"]
     await slow.until(3)
@@ -143,7 +143,7 @@ async def a_slow_question_delays_no_other_of_its_server(harness: Harness) -> Non
     slow = Slow()
 
     async def answer(question: bytes) -> bytes:
-        return await (slow.answer(question) if question == b"slow" else _says("a")(question))
+        return await (slow.answer(question) if question == b"slow" else _responder("a")(question))
 
     await client.serve(subject, answer)
     waiting = asyncio.create_task(client.ask(subject, b"slow", wanted=1, within_s=SOON_S))
@@ -161,12 +161,12 @@ async def sixty_four_answers_at_a_time_and_the_rest_waits(harness: Harness) -> N
     subject = topics.question(harness.name())
     slow = Slow()
     await one.serve(subject, slow.answer)
-    asking = [asyncio.create_task(_ask(two, subject)) for _ in range(MANY + 6)]
-    await slow.until(MANY)
+    asking = [asyncio.create_task(_ask(two, subject)) for _ in range(MOST_CONCURRENT_REQUESTS + 6)]
+    await slow.until(MOST_CONCURRENT_REQUESTS)
     await pass_time(harness.quiet_s)
-    assert slow.began == MANY
+    assert slow.began == MOST_CONCURRENT_REQUESTS
     slow.let_go.set()
-    assert [await one for one in asking] == [["slow:q"]] * (MANY + 6)
+    assert [await one for one in asking] == [["slow:q"]] * (MOST_CONCURRENT_REQUESTS + 6)
 
 
 @CASES.case(73)
@@ -174,7 +174,7 @@ async def a_failing_answer_is_isolated(harness: Harness) -> None:
     client = await harness.client()
     subject = topics.question(harness.name())
     await client.serve(subject, _fail)
-    await client.serve(subject, _says("a"))
+    await client.serve(subject, _responder("a"))
     for _ in range(2):
         assert await _ask(client, subject, wanted=2, within_s=0.3 + harness.slack_s) == ["a:q"]
 
@@ -188,7 +188,7 @@ async def an_answer_that_is_too_large_is_none_and_hurts_nobody(harness: Harness)
         return b"x" * (MAX_EVENT_BYTES + 1)
 
     await client.serve(subject, huge)
-    await client.serve(subject, _says("a"))
+    await client.serve(subject, _responder("a"))
     assert await _ask(client, subject, wanted=2, within_s=0.3 + harness.slack_s) == ["a:q"]
     async with raises(TooLarge):
         await client.ask(subject, b"x" * (MAX_EVENT_BYTES + 1), wanted=1, within_s=SOON_S)
@@ -212,7 +212,7 @@ async def a_closed_server_is_no_longer_asked(harness: Harness) -> None:
     await serving.close()
     await serving.close()
     assert await _ask(one, subject) == []
-    await two.serve(subject, _says("b"))
+    await two.serve(subject, _responder("b"))
     assert await _ask(two, subject) == ["b:q"]
     assert len(calls) == 1
 
@@ -266,7 +266,7 @@ async def nothing_of_a_question_is_stored(harness: Harness) -> None:
     subject = topics.question(name)
     before = await client.list(">")
     await client.subscribe(topics.EVENTS, heard.listen)
-    await client.serve(subject, _says("a"))
+    await client.serve(subject, _responder("a"))
     assert await _ask(client, subject) == ["a:q"]
     assert await client.list(">") == before
     assert await client.recent(subject, 10) == []
@@ -285,7 +285,7 @@ async def a_mailbox_of_the_same_name_neither_sees_nor_answers(harness: Harness) 
     await client.ensure(mailbox)
     attachment = await client.attach(mailbox, epoch=0)
     assert await _ask(client, subject) == []
-    await client.serve(subject, _says("a"))
+    await client.serve(subject, _responder("a"))
     assert await _ask(client, subject, wanted=2, within_s=0.3 + harness.slack_s) == ["a:q"]
     assert await client.fetch(attachment, 5, harness.quiet_s) == []
     await send(client, subject, "mail")
@@ -297,9 +297,9 @@ async def what_is_no_subject_is_refused(harness: Harness) -> None:
     client = await harness.client()
     for bad in ("", "a..b", "crewlet.ask.*", "crewlet.ask.>", "a b"):
         async with raises(ValueError):
-            await client.serve(bad, _says("a"))
+            await client.serve(bad, _responder("a"))
         async with raises(ValueError):
             await client.ask(bad, b"q", wanted=1, within_s=SOON_S)
     subject = topics.question(harness.name())
-    await client.serve(subject, _says("a"))
+    await client.serve(subject, _responder("a"))
     assert await _ask(client, subject) == ["a:q"]

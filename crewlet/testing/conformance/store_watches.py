@@ -91,22 +91,22 @@ async def a_watch_hears_its_bucket_and_its_prefix_only(harness: Harness) -> None
     store = await _store(harness)
     name = harness.name()
     ear = Ear()
-    half = Ear()
-    whole = Ear()
+    partial_prefix = Ear()
+    no_prefix = Ear()
     watches = [
         await store.watch(LEASES, f"{name}.", ear.hear),
-        await store.watch(LEASES, f"{name}.o", half.hear),
-        await store.watch(LEASES, "", whole.hear),
+        await store.watch(LEASES, f"{name}.o", partial_prefix.hear),
+        await store.watch(LEASES, "", no_prefix.hear),
     ]
     await store.put(LEDGER, f"{name}.one", b"ledger")
     await store.put(LEASES, f"{name}-sibling.one", b"1")
     await store.put(LEASES, f"{name}.two", b"2")
     await store.put(LEASES, f"{name}.one", b"3")
-    await _until(lambda: len(ear.entries) == 2 and len(half.entries) == 1)
+    await _until(lambda: len(ear.entries) == 2 and len(partial_prefix.entries) == 1)
     assert ear.said == [("two", b"2"), ("one", b"3")]
-    assert half.said == [("one", b"3")]
-    await _until(lambda: f"{name}.one" in whole.last)
-    heard = [entry for entry in whole.entries if entry.key.startswith(name)]
+    assert partial_prefix.said == [("one", b"3")]
+    await _until(lambda: f"{name}.one" in no_prefix.last)
+    heard = [entry for entry in no_prefix.entries if entry.key.startswith(name)]
     assert [entry.value for entry in heard] == [b"1", b"2", b"3"]
     for watch in watches:
         await watch.close()
@@ -178,7 +178,7 @@ async def whoever_hears_of_a_write_has_heard_of_those_before(harness: Harness) -
     views = [View() for _ in range(4)]
     nodes = 6
     rounds = 12
-    wrong: list[str] = []
+    problems: list[str] = []
 
     async def work(store: Store, node: str) -> None:
         for round in range(rounds):
@@ -189,7 +189,7 @@ async def whoever_hears_of_a_write_has_heard_of_those_before(harness: Harness) -
         try:
             view.hear(entry)
         except AssertionError as error:
-            wrong.append(str(error))
+            problems.append(str(error))
 
     working = asyncio.gather(*(work(stores[n % 2], f"n{n}") for n in range(nodes)))
     watches = []
@@ -202,7 +202,7 @@ async def whoever_hears_of_a_write_has_heard_of_those_before(harness: Harness) -
     await working
     last = {f"n{n}": rounds - 1 for n in range(nodes)}
     await _until(lambda: all(view.seats == last for view in views))
-    assert not wrong
+    assert not problems
     for watch in watches:
         await watch.close()
 
@@ -263,8 +263,8 @@ async def a_watch_outlives_the_broker_and_hears_what_it_missed(harness: Harness)
     watch = await store.watch(LEASES, f"{name}.", ear.hear)
     for value in (b"once", b"twice"):
         await harness.restart()
-        await _written(peer, f"{name}.a", value)
-        await _written(peer, f"{name}.d", value)
+        await _put_until_stored(peer, f"{name}.a", value)
+        await _put_until_stored(peer, f"{name}.d", value)
         await _until(functools.partial(ear.has, f"{name}.d", value))
         assert ear.last[f"{name}.a"].value == value
         assert ear.last[f"{name}.b"].value == b"1"
@@ -281,7 +281,7 @@ def _assert_never_older(ear: Ear) -> None:
         last[entry.key] = entry.revision
 
 
-async def _written(store: Store, key: str, value: bytes) -> None:
+async def _put_until_stored(store: Store, key: str, value: bytes) -> None:
     """Repeat a put until the broker is back."""
     deadline = now() + SOON_S
     while True:
@@ -293,9 +293,9 @@ async def _written(store: Store, key: str, value: bytes) -> None:
             await asyncio.sleep(0.05)
 
 
-async def _until(holds: Callable[[], bool]) -> None:
+async def _until(condition: Callable[[], bool]) -> None:
     deadline = now() + SOON_S
-    while not holds():
+    while not condition():
         assert now() < deadline, "the watch did not report it in time"
         await asyncio.sleep(0.01)
 

@@ -19,24 +19,24 @@ async def _exhaust(harness: Harness, box: Seat, *, last: bool = True) -> int:
 
     With `last=False`, the 30th and final delivery stays in flight, as after a crash.
     """
-    times = 0
+    deliveries = 0
     # Before the limit, silence only means that the broker is slow.
-    while some := await box.fetch(20, harness.quiet_s + harness.slack_s * (times < 30)):
-        times += 1
-        assert {one.count for one in some} == {times}
-        if not last and times == 30:
-            return times
-        assert times <= 2 * MAX_DELIVERIES, "nothing bounds the deliveries"
-        await box.client.settle([(one, Requeue()) for one in some])
-    return times
+    while fetched := await box.fetch(20, harness.quiet_s + harness.slack_s * (deliveries < 30)):
+        deliveries += 1
+        assert {one.count for one in fetched} == {deliveries}
+        if not last and deliveries == 30:
+            return deliveries
+        assert deliveries <= 2 * MAX_DELIVERIES, "nothing bounds the deliveries"
+        await box.client.settle([(one, Requeue()) for one in fetched])
+    return deliveries
 
 
-async def _bury(box: Seat, swept: Sequence[Delivery]) -> None:
+async def _make_dead_letters(box: Seat, swept: Sequence[Delivery]) -> None:
     """Make dead letters of the swept messages."""
     await box.client.settle([(one, Dead("the broker gave up")) for one in swept])
 
 
-async def _letters(box: Seat) -> list[DeadLetter]:
+async def _dead_letters(box: Seat) -> list[DeadLetter]:
     letters = await box.client.dead_letters(1000)
     return [letter for letter in letters if letter.mailbox == box.mailbox]
 
@@ -46,17 +46,17 @@ async def a_message_that_the_broker_gave_up_on_becomes_one_dead_letter(harness: 
     box = await seat(harness)
     body = bytes(range(256))
     receipt = await box.client.publish(box.mailbox.topic, body, message_id=harness.name())
-    times = await _exhaust(harness, box)
-    assert times > MAX_DELIVERIES
+    deliveries = await _exhaust(harness, box)
+    assert deliveries > MAX_DELIVERIES
     await settled_to(box.client, box.mailbox, waiting=0, held=0)
     (one,) = swept = await box.client.sweep(box.mailbox)
-    assert (one.mailbox, one.body, one.count) == (box.mailbox, body, times)
+    assert (one.mailbox, one.body, one.count) == (box.mailbox, body, deliveries)
     assert one.position == receipt.position
     assert await box.client.sweep(box.mailbox) == swept, "the sweep changed the mailbox"
-    await _bury(box, swept)
-    await _bury(box, swept)
-    (letter,) = await _letters(box)
-    assert (letter.body, letter.deliveries) == (body, times)
+    await _make_dead_letters(box, swept)
+    await _make_dead_letters(box, swept)
+    (letter,) = await _dead_letters(box)
+    assert (letter.body, letter.deliveries) == (body, deliveries)
     assert letter.message_id == one.message_id
     assert await box.client.sweep(box.mailbox) == []
     await box.send("next")
@@ -75,8 +75,8 @@ async def so_does_one_whose_last_holder_died(harness: Harness) -> None:
     assert await heir.fetch(5, harness.quiet_s) == []
     swept = await heir.client.sweep(heir.mailbox)
     assert bodies(swept) == ["poison"]
-    await _bury(heir, swept)
-    assert [letter.body for letter in await _letters(heir)] == [b"poison"]
+    await _make_dead_letters(heir, swept)
+    assert [letter.body for letter in await _dead_letters(heir)] == [b"poison"]
     assert await heir.client.sweep(heir.mailbox) == []
 
 
@@ -129,7 +129,7 @@ async def several_are_swept_in_order_and_without_what_was_done(harness: Harness)
     await settled_to(box.client, box.mailbox, waiting=0, held=0)
     swept = await box.client.sweep(box.mailbox)
     assert bodies(swept) == ["a", "b"]
-    await _bury(box, swept[:1])
+    await _make_dead_letters(box, swept[:1])
     assert bodies(await box.client.sweep(box.mailbox)) == ["b"]
 
 
@@ -151,9 +151,9 @@ async def another_group_s_mail_is_never_swept(harness: Harness) -> None:
     swept = await one.client.sweep(one.mailbox)
     assert bodies(swept) == ["poison"]
     assert await two.client.sweep(two.mailbox) == []
-    await _bury(one, swept)
-    assert len(await _letters(one)) == 1
-    assert await _letters(two) == []
+    await _make_dead_letters(one, swept)
+    assert len(await _dead_letters(one)) == 1
+    assert await _dead_letters(two) == []
 
 
 @CASES.case(6, 43, needs="restart")
@@ -168,8 +168,8 @@ async def it_is_still_found_after_the_broker_came_back(harness: Harness) -> None
     heir = await seat(harness, mailbox=box.mailbox)
     swept = await heir.client.sweep(heir.mailbox)
     assert bodies(swept) == ["poison"]
-    await _bury(heir, swept)
-    assert [letter.body for letter in await _letters(heir)] == [b"poison"]
+    await _make_dead_letters(heir, swept)
+    assert [letter.body for letter in await _dead_letters(heir)] == [b"poison"]
 
 
 @CASES.case(43)

@@ -53,22 +53,22 @@ async def an_abandoned_fetch_ends_empty_and_swallows_nothing(harness: Harness) -
 async def an_abandon_that_races_mail_leaves_it_to_the_successor(harness: Harness) -> None:
     """Messages that were sent to the fetch stay in flight until they are reclaimed."""
     box = await seat(harness)
-    for turns in range(ROUNDS):
+    for iterations in range(ROUNDS):
         fetch = asyncio.create_task(box.fetch())
         await pass_time(0.002)
-        wanted = [f"{turns:02}-a", f"{turns:02}-b"]
-        sending = asyncio.create_task(box.send(*wanted))
-        for _ in range(turns):
+        expected = [f"{iterations:02}-a", f"{iterations:02}-b"]
+        sending = asyncio.create_task(box.send(*expected))
+        for _ in range(iterations):
             await asyncio.sleep(0)
         await box.client.abandon(box.attachment)
-        some = await fetch
+        fetched = await fetch
         await sending
         box = Seat(box.client, box.mailbox, await box.client.attach(box.mailbox, epoch=0))
-        if some:  # the fetch returned before the abandon
-            await box.done(some)
+        if fetched:  # the fetch returned before the abandon
+            await box.done(fetched)
         await box.client.reclaim(box.mailbox)
-        rest = await box.take(2 - len(some))
-        assert bodies([*some, *rest]) == wanted
+        rest = await box.take(2 - len(fetched))
+        assert bodies([*fetched, *rest]) == expected
         await box.done(rest)
         await settled_to(box.client, box.mailbox, waiting=0, held=0)
 
@@ -95,25 +95,25 @@ async def what_an_abandoned_holder_held_is_its_successor_s(harness: Harness) -> 
 async def a_cancelled_fetch_of_an_abandoned_holder_hands_nothing_back(harness: Harness) -> None:
     """The fetch is cancelled just before or after the abandon, while a message is on its way."""
     box = await seat(harness)
-    for turns in range(ROUNDS):
+    for iterations in range(ROUNDS):
         fetch = asyncio.create_task(box.fetch())
         await pass_time(0.002)
-        sending = asyncio.create_task(box.send(f"{turns:02}"))
-        for _ in range(turns):
+        sending = asyncio.create_task(box.send(f"{iterations:02}"))
+        for _ in range(iterations):
             await asyncio.sleep(0)
         abandon = asyncio.create_task(box.client.abandon(box.attachment))
-        if turns % 2:
+        if iterations % 2:
             await asyncio.sleep(0)
         fetch.cancel()
         await asyncio.wait({fetch, abandon})
         await sending
-        some = [] if fetch.cancelled() else await fetch
+        fetched = [] if fetch.cancelled() else await fetch
         box = Seat(box.client, box.mailbox, await box.client.attach(box.mailbox, epoch=0))
-        if not some:
+        if not fetched:
             await box.client.reclaim(box.mailbox)
-            some = await box.take(1)
-        assert bodies(some) == [f"{turns:02}"]
-        await box.done(some)
+            fetched = await box.take(1)
+        assert bodies(fetched) == [f"{iterations:02}"]
+        await box.done(fetched)
         await settled_to(box.client, box.mailbox, waiting=0, held=0)
 
 
@@ -152,16 +152,16 @@ async def reclaim_leaves_alone_what_the_caller_keeps(harness: Harness) -> None:
 @CASES.case(281)
 async def outstanding_are_the_positions_that_are_out(harness: Harness) -> None:
     box = await seat(harness)
-    look = box.client.outstanding
-    assert await look(box.mailbox) == frozenset()
+    outstanding = box.client.outstanding
+    assert await outstanding(box.mailbox) == frozenset()
     await box.send("a", "b", "c", "d")
-    assert await look(box.mailbox) == frozenset(), "waiting messages are not outstanding"
+    assert await outstanding(box.mailbox) == frozenset(), "waiting messages are not outstanding"
     a, b, c = await box.take(3)
-    assert await look(box.mailbox) == {a.position, b.position, c.position}
+    assert await outstanding(box.mailbox) == {a.position, b.position, c.position}
     await box.client.settle([(b, Retry(30.0)), (c, Requeue())])
     await box.done([a])
     await settled_to(box.client, box.mailbox, waiting=1, held=2)
-    assert await look(box.mailbox) == {b.position, c.position}
+    assert await outstanding(box.mailbox) == {b.position, c.position}
     peer = await harness.client()
     assert await peer.outstanding(box.mailbox) == {b.position, c.position}
 
@@ -184,9 +184,9 @@ async def only_strays_are_handed_back(harness: Harness) -> None:
     heir = await seat(harness, mailbox=dead.mailbox)
     b, c = await heir.take(2)
     await heir.client.settle([(c, Retry(30.0))])
-    found = await heir.client.outstanding(heir.mailbox)
-    assert found == {a.position, b.position, c.position}
-    orphans = found - {b.position, c.position}
+    outstanding = await heir.client.outstanding(heir.mailbox)
+    assert outstanding == {a.position, b.position, c.position}
+    orphans = outstanding - {b.position, c.position}
     assert await heir.client.reclaim(heir.mailbox, only=orphans) == 1
     back = await heir.fetch()
     assert (bodies(back), counts(back)) == (["a"], [2])

@@ -21,7 +21,7 @@ from crewlet.events.ids import named_id
 
 TASKS_PER_S: Final = 0.15
 CALL_S: Final = 8.0
-AGAIN_S: Final = 1.0
+RETRY_S: Final = 1.0
 
 
 class Job(Struct, frozen=True):
@@ -64,9 +64,9 @@ class Callers:
         """Send tasks until `ended` is set. Calls that have begun continue."""
         async with asyncio.TaskGroup() as group:
             while not self.ended:
-                job = self._draw()
+                job = self._draw_job()
                 self.ids[named_id(job.seat, job.id)] = job.id
-                group.create_task(self._play(job))
+                group.create_task(self._run_job(job))
                 await asyncio.sleep(self._chance.expovariate(TASKS_PER_S))
 
     def last_job(self) -> Job:
@@ -78,7 +78,7 @@ class Callers:
     async def send_through(self, job: Job, host: Host) -> None:
         await self._call(lambda node: node.send(job), [host])
 
-    def _draw(self) -> Job:
+    def _draw_job(self) -> Job:
         """Draw a random task. Cancels and expiries often come just when the task is due."""
         chance = self._chance
         delay_s = chance.choice((0.0, 0.0, 1.0, 5.0, 30.0))
@@ -92,7 +92,7 @@ class Callers:
             cancel_in_s=cancel_in_s if chance.random() < 0.4 else None,
         )
 
-    async def _play(self, job: Job) -> None:
+    async def _run_job(self, job: Job) -> None:
         note = partial(self._fleet.history.add, seat=job.seat, msg=job.id)
         await self._call(lambda node: node.send(job))
         if job.cancel_in_s is not None:
@@ -101,11 +101,11 @@ class Callers:
             status = await self._call(lambda node: node.cancel(job))
             if not status.note:
                 note("task_cancel", code="confirmed")
-            self._read(status)
+            self._note_status(status)
         await asyncio.sleep(job.delay_s + self._chance.uniform(0.0, 20.0))
-        self._read(await self._call(lambda node: node.status(job)))
+        self._note_status(await self._call(lambda node: node.status(job)))
 
-    def _read(self, status: TaskStatus) -> None:
+    def _note_status(self, status: TaskStatus) -> None:
         if status.has_ended:
             self._fleet.history.add(
                 "task_status", seat=status.handle, msg=status.id, code=status.outcome,
@@ -125,7 +125,7 @@ class Callers:
                 await asyncio.wait([reply], timeout=CALL_S)
                 if reply.done() and (value := reply.result()) is not None:
                     return value
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_S)
 
     async def _serve[T](
         self, call: Callable[[Desks], Awaitable[T]], node: Desks, reply: asyncio.Future[T | None]

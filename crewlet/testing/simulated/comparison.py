@@ -77,10 +77,10 @@ class Reference:
             parts = [part for part in _PARTS if (seat, part) not in self._varying]
             self.compared += bool(parts)
             for part in parts:
-                if (found := getattr(ending, part)) != (wanted := getattr(expected, part)):
+                if (actual := getattr(ending, part)) != (without_faults := getattr(expected, part)):
                     yield (
-                        f"{ending.id} of {seat} has the {part} {_SHORT.repr(found)}, "
-                        f"and without faults {_SHORT.repr(wanted)}"
+                        f"{ending.id} of {seat} has the {part} {_SHORT.repr(actual)}, "
+                        f"and without faults {_SHORT.repr(without_faults)}"
                     )
                     break
 

@@ -52,7 +52,7 @@ COMPANY: Final = parse_company("{name: Simulation, roles: [{name: desk0}, {name:
 DESKS: Final = {seat.handle: seat for seat in COMPANY.agents()}
 SCHEDULER: Final = WORKER + "scheduler"
 
-REFLECTS_S: Final = 0.2
+REFLECTION_S: Final = 0.2
 
 
 def wall_s(at: datetime) -> float:
@@ -189,7 +189,7 @@ class DeskNode:
         return Nak("not this time") if isinstance(self._temper.outcome(), delivery.Nak) else name
 
     async def _reflect(self, event: Event) -> None:
-        await asyncio.sleep(REFLECTS_S)
+        await asyncio.sleep(REFLECTION_S)
         self._note("reflected", key=event.value("answer", str, ""))
 
     # -- calls ----------------------------------------------------------------------------

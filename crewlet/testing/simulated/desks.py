@@ -39,7 +39,7 @@ from crewlet.testing.simulated.turn import Temper
 from crewlet.turns.ledger.store import LedgerRow, ledger_key, resumed_key
 from crewlet.turns.settling.reflect_outbox import UNSENT
 
-SHARE: Final = 0.3
+DESK_FAULT_SHARE: Final = 0.3
 """The part of the operator's moves and holds that also hit a desk."""
 
 HOLD_S: Final = 10.0
@@ -149,7 +149,11 @@ class DeskEnvironment(MemoryEnvironment):
             return
         desk = self._chance.choice(tuple(DESKS))
         host = self.fleet.holder(desk)
-        if self._chance.random() >= SHARE or host is None or (runtime := host.runtime) is None:
+        if (
+            self._chance.random() >= DESK_FAULT_SHARE
+            or host is None
+            or (runtime := host.runtime) is None
+        ):
             return
         if is_hold:
             host.run(partial(_hold, runtime, desk))

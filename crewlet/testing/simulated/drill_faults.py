@@ -7,7 +7,7 @@ from crewlet.testing.simulated.campaign import Task, play_plan
 
 def drill_faults(task: Task) -> list[str]:
     """The faults that a seed meets without any decision, up to its first violation."""
-    bare = plan(task.seed, task.profile, faults_s=task.faults_s).only(())
+    plan_without_decisions = plan(task.seed, task.profile, faults_s=task.faults_s).only(())
     faults = Faults()
-    play_plan(bare, task.faults_s, listen=faults.listen)
+    play_plan(plan_without_decisions, task.faults_s, listen=faults.listen)
     return format_lines(faults.lines)

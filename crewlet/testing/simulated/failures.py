@@ -8,11 +8,11 @@ from typing import Final
 from crewlet.errors import AskRefused
 from crewlet.turns.contract.outcomes import raised
 
-KINDS: Final = 100
+MOST_REASONS: Final = 100
 """The most reasons that are counted separately. One with a number in it may differ every time."""
 
-FRAMES: Final = 4
-SHOWN: Final = 5
+TRACEBACK_FRAMES: Final = 4
+SHOWN_REASONS: Final = 5
 
 
 class Failures:
@@ -24,7 +24,7 @@ class Failures:
 
     def failed(self, reason: str) -> None:
         """Count a failed turn."""
-        if reason not in self.counts and len(self.counts) >= KINDS:
+        if reason not in self.counts and len(self.counts) >= MOST_REASONS:
             reason = "others"
         self.counts[reason] = self.counts.get(reason, 0) + 1
 
@@ -34,13 +34,15 @@ class Failures:
         if isinstance(error, AskRefused):
             self.failed(raised(error).reason)
         if not self.raised:
-            self.raised = "".join(traceback.format_exception(error, limit=-FRAMES)).rstrip()
+            self.raised = "".join(
+                traceback.format_exception(error, limit=-TRACEBACK_FRAMES)
+            ).rstrip()
 
     @property
     def lines(self) -> list[str]:
         """Lines for the report; empty if no turn failed."""
         lines = [f"turns failed, {count} times: {text}" for text, count in self.counts.items()]
-        return [*lines[:SHOWN], *([self.raised] if self.raised else [])]
+        return [*lines[:SHOWN_REASONS], *([self.raised] if self.raised else [])]
 
 
 def added(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
@@ -53,5 +55,5 @@ def missing(error: BaseException) -> str:
     if not isinstance(error, NotImplementedError):
         return ""
     frames = traceback.extract_tb(error.__traceback__)
-    inside = bool(frames) and frames[-1].filename == asyncio.events.__file__
-    return frames[-1].name if inside else ""
+    raised_by_loop = bool(frames) and frames[-1].filename == asyncio.events.__file__
+    return frames[-1].name if raised_by_loop else ""

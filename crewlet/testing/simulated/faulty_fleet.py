@@ -24,7 +24,7 @@ from crewlet.testing.simulated.workload import EACH_STEP, FAULTS
 from crewlet.turns.durable.rows import STEPS
 
 NODES: Final = 2
-AGAIN_S: Final = 1.0
+RETRY_S: Final = 1.0
 
 MOST_KILL_POINTS: Final = 20
 """The most kills of EACH_STEP in a run. One task may meet all, and has 25 attempts by default."""
@@ -93,7 +93,7 @@ class FaultyFleet:
 
     async def mend(self) -> None:
         """`fill`, unless the broker is down or a node has only just been killed."""
-        is_due = self._clock.monotonic() >= self.killed_at + AGAIN_S
+        is_due = self._clock.monotonic() >= self.killed_at + RETRY_S
         if is_due and not self._broker.down and len(self.nodes) < NODES:
             await self.fill()
 
@@ -109,7 +109,7 @@ class FaultyFleet:
                 except NodeRefused:
                     if id in self.nodes:
                         raise
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_S)
 
     async def inject(self, decisions: Sequence[Decision]) -> None:
         """Cause the faults one after another. Their times count from now."""

@@ -46,8 +46,10 @@ def importable(function: Callable[..., object]) -> tuple[str, str] | None:
     """
     module = getattr(function, "__module__", "")
     name = getattr(function, "__qualname__", "")
-    found = module != "__main__" and getattr(sys.modules.get(module), name, None) is function
-    return (module, name) if found and VARIABLE not in os.environ else None
+    is_importable = (
+        module != "__main__" and getattr(sys.modules.get(module), name, None) is function
+    )
+    return (module, name) if is_importable and VARIABLE not in os.environ else None
 
 
 def digests(replay: Replay, timeout_s: float) -> list[str] | None:

@@ -37,13 +37,13 @@ class Invariants:
         """
         self._run, self._fail, self._stop = run, fail, stop
         for name, invariant in self._named.items():
-            history.hear_all(partial(self._ask, name, invariant))
+            history.hear_all(partial(self._check, name, invariant))
 
-    def _ask(self, name: str, invariant: Invariant, record: Record) -> None:
+    def _check(self, name: str, invariant: Invariant, record: Record) -> None:
         if self.error is not None:
             return
         try:
-            sentence = _judged(name, invariant, record)
+            sentence = _violation(name, invariant, record)
         except KeyboardInterrupt, SystemExit, CancelledError:
             raise
         except BaseException as error:  # what `pytest.fail` raises is no Exception
@@ -67,18 +67,18 @@ def check_invariants(invariants: object) -> Mapping[str, Invariant]:
     return invariants
 
 
-def _judged(name: str, invariant: Invariant, record: Record) -> str | None:
+def _violation(name: str, invariant: Invariant, record: Record) -> str | None:
     """Return the invariant's violation, if any. Raises TypeError for another return type."""
     try:
         sentence = cast(object, invariant(record))
     except AssertionError as error:
-        return str(error) or _line(error)
+        return str(error) or _source_line(error)
     if sentence is not None and not isinstance(sentence, str):
         raise TypeError(f"{name!r} has to say None or a sentence, not {sentence!r}")
     return sentence
 
 
-def _line(error: AssertionError) -> str:
+def _source_line(error: AssertionError) -> str:
     """The source line of an assertion that has no message."""
     frame = traceback.extract_tb(error.__traceback__)[-1]
     return frame.line or f"{frame.name} failed an assertion"

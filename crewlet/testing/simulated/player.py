@@ -75,8 +75,8 @@ class Player:
 
     def plan(self, seed: int, profile: Profile) -> Plan:
         seconds = self.minutes * 60.0
-        whole = self.fitted(plan(seed, profile, faults_s=seconds))
-        return whole.only(list(faults_of(seed, seconds))) if self.on_nodes else whole
+        full_plan = self.fitted(plan(seed, profile, faults_s=seconds))
+        return full_plan.only(list(faults_of(seed, seconds))) if self.on_nodes else full_plan
 
     def fitted(self, made: Plan) -> Plan:
         """Give the plan the company's seats, one task a turn, and no poison or corrupt messages."""
@@ -96,8 +96,10 @@ class Player:
         outcome = played.outcome
         if self._compares and played.endings and not outcome.violations:
             if self.on_nodes not in self._references:
-                calm = replace(this.only(()), drills=False)
-                self._references[self.on_nodes] = Reference(self._play(calm, is_calm=True).endings)
+                plan_without_faults = replace(this.only(()), drills=False)
+                self._references[self.on_nodes] = Reference(
+                    self._play(plan_without_faults, is_calm=True).endings
+                )
             if text := next(self._references[self.on_nodes].differences(played.endings), ""):
                 violation = Violation(SAME_RESULT, outcome.virtual_s, outcome.records, text)
                 played.outcome = replace(outcome, violations=(violation,))
@@ -111,12 +113,12 @@ class Player:
         return (*self._unchecked, *results, "cancels, and so each `undo`")
 
     def _play(self, this: Plan, *, keep: bool = False, is_calm: bool = False) -> PlayedRun:
-        handler, named = self._make()
-        if not named:
+        handler, user_invariants = self._make()
+        if not user_invariants:
             effects = "whether an outside effect was made twice"
             self._unchecked[f"{effects}: only an invariant of yours can see that"] = None
         played = PlayedRun(this)
-        invariants = Invariants({} if is_calm else named)
+        invariants = Invariants({} if is_calm else user_invariants)
 
         def listen(history: History) -> None:
             if keep:
@@ -149,9 +151,11 @@ class Player:
         def site(fleet: Fleet) -> CompanySite:
             listen(fleet.history)
             invariants.listen(fleet.history, f"seed {this.seed}", fleet.fail, fleet.world.stop)
-            made = CompanySite(fleet, self.company, handler, self.workload.texts, played.failures)
-            played.endings = made.endings
-            return made
+            environment = CompanySite(
+                fleet, self.company, handler, self.workload.texts, played.failures
+            )
+            played.endings = environment.endings
+            return environment
 
         played.outcome = run(this, site, rules=rules, faults_s=self.minutes * 60.0)
         if any(one.invariant == NEEDS_NODES for one in played.outcome.violations):
@@ -200,8 +204,10 @@ class Player:
             this.seed, this.profile, tuple(violations[:1]), history.digest, history.count,
             handoffs=0, turns=turns, virtual_s=now(),
         )  # fmt: skip
-        others = "pauses, cut links, wrong clocks and the order of sets, as the handler waits"
-        self._unchecked |= dict.fromkeys([*nodes.unchecked(), others])
+        faults_left_out = (
+            "pauses, cut links, wrong clocks and the order of sets, as the handler waits"
+        )
+        self._unchecked |= dict.fromkeys([*nodes.unchecked(), faults_left_out])
 
 
 @contextmanager

@@ -32,7 +32,7 @@ class Row(Struct):
     about: Mapping[str, str] = field(default_factory=dict)
 
 
-class _About(Struct):
+class _LedgerRowEvent(Struct):
     """The field of a ledger row that the history records."""
 
     event_id: str
@@ -95,9 +95,9 @@ class StoreOffice:
                 self.add("note", seat=key[5:], code="claim_lost")
             raise
         if bucket is LEASES:
-            self._leased(key, value, before, written, sent)
+            self._note_lease(key, value, before, written, sent)
         elif bucket is LEDGER:  # a completion without a fence
-            about = msgspec.json.decode(value, type=_About)
+            about = msgspec.json.decode(value, type=_LedgerRowEvent)
             seat = key.partition(".")[0]
             if seat in self.others:
                 self.others[seat](seat, {key: value}, True)
@@ -105,29 +105,36 @@ class StoreOffice:
                 self.add("complete_ok", seat=seat, msg=about.event_id)
         return written
 
-    def _leased(
+    def _note_lease(
         self, key: str, value: bytes, before: Entry | None, revision: int, sent: float
     ) -> None:
         """Note a written lease: a node's session, or the grant or release of a seat."""
         kind, _, name = key.partition(".")
         row = msgspec.json.decode(value, type=Row)
         if kind == "node":
-            self._session(name, row, before, sent)
+            self._note_session(name, row, before, sent)
         elif kind == "seat" and row.released:
             self.add("release", seat=name, fence=revision, dc=row.epoch)
         elif kind == "seat":
             self.add("grant", seat=name, fence=revision, dc=row.epoch, pos=row.session)
 
-    def _session(self, name: str, row: Row, before: Entry | None, sent: float) -> None:
-        """Note a node's session. An `heir` takes over another process's, with the same seal."""
+    def _note_session(self, name: str, row: Row, before: Entry | None, sent: float) -> None:
+        """Note a node's session.
+
+        An `is_takeover` takes over another process's, with the same seal.
+        """
         if row.released:
             code = "self" if row.owner == self.process else "peer"
             self.history.add("session_over", node=name, dc=row.epoch, code=code)
             return
-        known = None if before is None else msgspec.json.decode(before.value, type=Row)
+        previous = None if before is None else msgspec.json.decode(before.value, type=Row)
         seal = row.about.get("seal", "")
-        heir = known is not None and known.owner != row.owner and not known.released
-        code = "heir" if heir and known and seal and known.about.get("seal") == seal else ""
+        is_takeover = previous is not None and previous.owner != row.owner and not previous.released
+        code = (
+            "heir"
+            if is_takeover and previous and seal and previous.about.get("seal") == seal
+            else ""
+        )
         self.add("session", dc=row.epoch, sent=sent, code=code)
 
     # -- completions ----------------------------------------------------------------------
@@ -137,19 +144,22 @@ class StoreOffice:
         if seat in self.others:
             await self._record_other(seat, rows, fence)
             return
-        msgs = {key: msgspec.json.decode(row, type=_About).event_id for key, row in rows.items()}
+        msgs = {
+            key: msgspec.json.decode(row, type=_LedgerRowEvent).event_id
+            for key, row in rows.items()
+        }
         try:
             await self.real.record(LEDGER, rows, fence)
         except Fenced:
             for key in rows:
-                self._completed("complete_rejected", seat, msgs.get(key, ""), fence)
+                self._note_completion("complete_rejected", seat, msgs.get(key, ""), fence)
             raise
         except Conflict as conflict:
             for key in conflict.keys:
-                self._completed("complete_dup", seat, msgs.get(key, ""), fence)
+                self._note_completion("complete_dup", seat, msgs.get(key, ""), fence)
             raise
         for key in rows:
-            self._completed("complete_ok", seat, msgs.get(key, ""), fence)
+            self._note_completion("complete_ok", seat, msgs.get(key, ""), fence)
 
     async def _record_other(self, seat: str, rows: Mapping[str, bytes], fence: Fence) -> None:
         try:
@@ -159,7 +169,7 @@ class StoreOffice:
             raise
         self.others[seat](seat, rows, True)
 
-    def _completed(self, kind: str, seat: str, msg: str, fence: Fence) -> None:
+    def _note_completion(self, kind: str, seat: str, msg: str, fence: Fence) -> None:
         self.add(kind, seat=seat, msg=msg, fence=fence.revision)
 
     def add(self, kind: str, **fields: object) -> None:
@@ -192,7 +202,7 @@ class LinkedStore:
         if key in self._office.unanswered:
             self._office.unanswered.remove(key)
             await asyncio.sleep(sum(TRIES_S))
-            raise _late()
+            raise _timed_out()
         return await self._read(serve)
 
     async def list(self, bucket: Bucket, prefix: str = "") -> Sequence[Entry]:
@@ -214,7 +224,7 @@ class LinkedStore:
                 return None
             return {key for key in old if key.startswith(prefix)}
 
-        return await self._connection.ask(serve, _late, read=True)
+        return await self._connection.ask(serve, _timed_out, read=True)
 
     def _old(self, bucket: Bucket) -> dict[str, Entry] | None:
         """Return the bucket's stale rows if this process reads from a deposed leader, else None."""
@@ -223,7 +233,7 @@ class LinkedStore:
 
     async def _read[T](self, serve: Callable[[], Coroutine[Any, Any, T]]) -> T:
         try:
-            return await self._connection.ask(serve, _late, read=True)
+            return await self._connection.ask(serve, _timed_out, read=True)
         except StoreUnavailable:
             self.unread += 1
             raise
@@ -235,14 +245,14 @@ class LinkedStore:
         return await self._cas(bucket, key, value, revision)
 
     async def _cas(self, bucket: Bucket, key: str, value: bytes, revision: int) -> int:
-        leases = bucket is LEASES
-        if leases:
-            await self._edge("before_lease_cas")
+        is_lease = bucket is LEASES
+        if is_lease:
+            await self._crash_point("before_lease_cas")
         sent = self._connection.world.now
         write = partial(self._office.write, bucket, key, value, revision, sent)
         written = await self._decided(write)
-        if leases:
-            await self._edge("after_lease_cas")
+        if is_lease:
+            await self._crash_point("after_lease_cas")
             if key.startswith("node.") and key[5:] == self._office.name:
                 self._office.add("confirmed", sent=sent)
         return written
@@ -254,21 +264,21 @@ class LinkedStore:
         await self._decided(partial(self._office.real.delete, bucket, key))
 
     async def record(self, bucket: Bucket, rows: Mapping[str, bytes], fence: Fence) -> None:
-        await self._edge("before_complete")
+        await self._crash_point("before_complete")
         write = (
             self._office.record if bucket is LEDGER else partial(self._office.real.record, bucket)
         )
         await self._decided(partial(write, dict(rows), fence))
-        await self._edge("after_complete_before_ack")
+        await self._crash_point("after_complete_before_ack")
 
     async def _decided[T](self, serve: Callable[[], Awaitable[T]]) -> T:
         """Send a write, and once more after a timeout. The office applies it only once."""
         self._numbers += 1
         once = partial(self._office.once, self._numbers, serve)
         try:
-            return await self._connection.ask(once, _late, TRIES_S[0])
+            return await self._connection.ask(once, _timed_out, TRIES_S[0])
         except StoreUnavailable:
-            return await self._connection.ask(once, _late, TRIES_S[1])
+            return await self._connection.ask(once, _timed_out, TRIES_S[1])
 
     async def watch(self, bucket: Bucket, prefix: str, heard: Heard) -> Watch:
         """Updates have their own ordered channel. The call returns after the initial rows."""
@@ -289,10 +299,10 @@ class LinkedStore:
                 await listening.there
         except TimeoutError:
             listening.open = False
-            raise _late() from None
+            raise _timed_out() from None
         return listening
 
-    async def _edge(self, name: str) -> None:
+    async def _crash_point(self, name: str) -> None:
         """Pass a named crash point. If the process is to end there, never return."""
         if self._host.point(name):
             await self._connection.process.create_future()
@@ -330,5 +340,5 @@ class FaultyWatch:
         self.open = False
 
 
-def _late() -> StoreUnavailable:
+def _timed_out() -> StoreUnavailable:
     return StoreUnavailable("the coordination store did not answer in time")

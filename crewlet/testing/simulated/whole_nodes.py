@@ -268,8 +268,8 @@ class NodeRun:
             await self._signal(task, wait.name)
 
     async def _report(self, run: Run) -> None:
-        own = (self._by_event[one.id] for one in run.origin.tasks if one.id in self._by_event)
-        result = next((task.case.result for task in own), self._setup.workload.results[0])
+        tasks = (self._by_event[one.id] for one in run.origin.tasks if one.id in self._by_event)
+        result = next((task.case.result for task in tasks), self._setup.workload.results[0])
         await self.fleet.call(lambda node: node.runs.completed(run.handle, run.run_id, result))
 
     async def _find_lost(self) -> None:
@@ -279,8 +279,10 @@ class NodeRun:
         await self.fleet.fill()
         broker = next(iter(self.fleet.nodes.values())).broker
         for seat in self.turns:
-            own = (task.status for task in self.tasks.values() if task.case.seat == seat)
-            queued = sum(one is not None and one.state in ("waiting", "unknown") for one in own)
+            statuses = (task.status for task in self.tasks.values() if task.case.seat == seat)
+            queued = sum(
+                one is not None and one.state in ("waiting", "unknown") for one in statuses
+            )
             boxes = await broker.list(topics.inbox(seat))
             self.lost[seat] = max(0, queued - sum(box.waiting + box.in_flight for box in boxes))
 
@@ -288,9 +290,9 @@ class NodeRun:
 
     def _new_node(self, client: MemoryClient, clock: LoopClock) -> Node:
         hooks = TurnHooks(wrap=(partial(self._watch, client.node_id),))
-        added = Parts(tools=tuple(self.tools), hooks=hooks, listeners=(self._count,))
+        parts = Parts(tools=tuple(self.tools), hooks=hooks, listeners=(self._count,))
         setup = self._setup
-        return node_of(setup.company, setup.folder, client, clock, added, turn=self._handler)
+        return node_of(setup.company, setup.folder, client, clock, parts, turn=self._handler)
 
     async def _watch(self, node: str, call: Call, turn: Turn) -> Outcome | Stopped:
         """Run a turn, and record it. Virtual time waits for a handler that runs in a thread."""

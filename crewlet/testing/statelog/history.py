@@ -69,6 +69,6 @@ def _merged(attempts: list[Call]) -> Call:
     """
     began = min(one.began for one in attempts)
     for outcome, pick in (("done", min), ("unknown", max), ("pending", max), ("rejected", min)):
-        if found := [one for one in attempts if one.outcome == outcome]:
-            return structs.replace(pick(found, key=lambda one: one.ended), began=began)
+        if matching := [one for one in attempts if one.outcome == outcome]:
+            return structs.replace(pick(matching, key=lambda one: one.ended), began=began)
     raise ValueError(f"{attempts[0].outcome!r} is not an outcome")

@@ -40,10 +40,11 @@ def check(
     calls: Iterable[Call], *, initial: Scalar = None, max_states: int = MAX_STATES
 ) -> list[NotLinearizable]:
     """Return one finding per object whose calls are not linearizable. Raises Undecided."""
-    found = (
-        _Search(key, own).run(initial, max_states) for key, own in sorted(operations(calls).items())
+    findings = (
+        _Search(key, its_calls).run(initial, max_states)
+        for key, its_calls in sorted(operations(calls).items())
     )
-    return [one for one in found if one is not None]
+    return [one for one in findings if one is not None]
 
 
 def after(call: Call, value: Scalar) -> tuple[Scalar, ...]:
@@ -117,11 +118,11 @@ class _Search:
             call = self._closed[at]
             # A call that only observes loses nothing by coming as early as it fits.
             if (call.action == "read" or call.outcome == "rejected") and after(call, value):
-                yield (*_with(first, mask, at), value, used)
+                yield (*_mark_ordered(first, mask, at), value, used)
                 return
         for at in ready:
             for new in after(self._closed[at], value):
-                yield (*_with(first, mask, at), new, used)
+                yield (*_mark_ordered(first, mask, at), new, used)
         tried = set()
         for at, call in enumerate(self._unknown):
             if call.began > limit:
@@ -133,7 +134,7 @@ class _Search:
                     yield first, mask, new, used | 1 << at
 
 
-def _with(first: int, mask: int, at: int) -> tuple[int, int]:
+def _mark_ordered(first: int, mask: int, at: int) -> tuple[int, int]:
     """Mark the call `at` as ordered, and move `first` past all ordered calls."""
     mask |= 1 << (at - first)
     while mask & 1:

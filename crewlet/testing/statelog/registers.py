@@ -84,32 +84,32 @@ def _draft(change: Change, *, based: bool, v: int = 1) -> Draft:
     return Draft(kind="register", id=change.key, scope=scope, body=change, rests_on=rests_on, v=v)
 
 
-def _set(tables: Tables, args: Amount, deciding: WriteContext) -> Draft | Unchanged:
+def _set(tables: Tables, args: Amount, context: WriteContext) -> Draft | Unchanged:
     if _value(tables, args.key) == args.value:
         return Unchanged({"value": args.value})
     return _draft(Change(args.key, 0, args.value, args.wake, args.padding), based=True)
 
 
-def _add(tables: Tables, args: Amount, deciding: WriteContext) -> Draft:
+def _add(tables: Tables, args: Amount, context: WriteContext) -> Draft:
     total = (_value(tables, args.key) or 0) + args.value
     return _draft(Change(args.key, 0, total, args.wake, args.padding), based=True)
 
 
-def _bump(tables: Tables, args: Amount, deciding: WriteContext) -> Draft:
+def _bump(tables: Tables, args: Amount, context: WriteContext) -> Draft:
     return _draft(Change(args.key, 1, args.value, args.wake, args.padding), based=False)
 
 
-def _multiply(tables: Tables, args: Amount, deciding: WriteContext) -> Draft:
+def _multiply(tables: Tables, args: Amount, context: WriteContext) -> Draft:
     return _draft(Change(args.key, args.value, 0, args.wake, args.padding), based=True, v=2)
 
 
-def _swap(tables: Tables, args: Swap, deciding: WriteContext) -> Draft:
+def _swap(tables: Tables, args: Swap, context: WriteContext) -> Draft:
     if (value := _value(tables, args.key)) != args.old:
         raise Rejected("differs", f"{args.key} is {value}, not {args.old}", value=value)
     return _draft(Change(args.key, 0, args.new), based=True)
 
 
-def _purge(tables: Tables, args: Key, deciding: WriteContext) -> Draft:
+def _purge(tables: Tables, args: Key, context: WriteContext) -> Draft:
     return Draft(kind="purge", id=args.key, scope=(args.key,), body=args, rests_on=(args.key,))
 
 

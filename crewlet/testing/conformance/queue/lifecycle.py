@@ -52,8 +52,8 @@ async def unstarted_and_stopped_answer_the_same_for_every_verb(bench: Bench) -> 
     assert listed == [box.mailbox]
     await box.settled_to(waiting=1, in_flight=0)
     await unstarted.start()
-    mine = MailboxFixture(bench, unstarted, box.mailbox)
-    reader = await mine.subscribe()
+    restarted = MailboxFixture(bench, unstarted, box.mailbox)
+    reader = await restarted.subscribe()
     await reader.until("kept")
     assert reader.names == ["kept"], "a call on a queue that was not live had an effect"
 
@@ -83,21 +83,24 @@ async def a_publish_listener_sees_every_publish(bench: Bench) -> None:
     """The listener gets the stamped event after it is stored, in the publisher's task, whether or
     not a mailbox covers the topic."""
     box = await bench.mailbox()
-    heard: list[tuple[str, Event, object]] = []
+    published: list[tuple[str, Event, object]] = []
 
     def listen(topic: str, event: Event) -> None:
-        heard.append((topic, event, asyncio.current_task()))
+        published.append((topic, event, asyncio.current_task()))
 
     box.queue.add_listener(listen)
     (covered,) = await box.send("a")
-    nowhere = topics.event(bench.name())
-    dropped = await box.queue.publish(nowhere, event(nowhere, "b"))
-    me = asyncio.current_task()
-    assert heard == [(box.topic, covered.event, me), (nowhere, dropped.event, me)]
+    topic_without_mailbox = topics.event(bench.name())
+    dropped = await box.queue.publish(topic_without_mailbox, event(topic_without_mailbox, "b"))
+    this_task = asyncio.current_task()
+    assert published == [
+        (box.topic, covered.event, this_task),
+        (topic_without_mailbox, dropped.event, this_task),
+    ]
     assert covered.event.node == "node-1"
     peer = await box.peer()
     await peer.send("c")
-    assert len(heard) == 2, "another queue's listener was called"
+    assert len(published) == 2, "another queue's listener was called"
 
 
 @CASES.case(207)
@@ -123,8 +126,8 @@ async def a_listener_that_fails_prevents_nothing(bench: Bench) -> None:
 async def an_oversized_publish_is_refused_and_leaves_nothing(bench: Bench) -> None:
     """It raises TooLarge, stores nothing and calls no listener. The next publish works."""
     box = await bench.mailbox()
-    heard: list[str] = []
-    box.queue.add_listener(lambda topic, said: heard.append(name_of(said)))
+    published: list[str] = []
+    box.queue.add_listener(lambda topic, said: published.append(name_of(said)))
     small = event(box.topic, "large")
     large = Event.new(
         small.type,
@@ -138,15 +141,15 @@ async def an_oversized_publish_is_refused_and_leaves_nothing(bench: Bench) -> No
     await box.settled_to(waiting=0, in_flight=0)
     reader = await box.subscribe()
     await box.flows(reader)
-    assert reader.names == heard == ["control"]
+    assert reader.names == published == ["control"]
 
 
 @CASES.case(24, 48)
 async def a_bad_topic_is_refused_by_every_verb(bench: Bench) -> None:
     """A topic with a wildcard, an empty segment or white space creates and calls nothing."""
     box = await bench.mailbox()
-    heard: list[str] = []
-    box.queue.add_listener(lambda topic, said: heard.append(topic))
+    published: list[str] = []
+    box.queue.add_listener(lambda topic, said: published.append(topic))
     for bad in (f"{box.topic}.*", f"{box.topic}.>", f"{box.topic} x", f"{box.topic}..x", ""):
         for verb in (
             box.queue.publish(bad, event(box.topic, "bad")),
@@ -157,7 +160,7 @@ async def a_bad_topic_is_refused_by_every_verb(bench: Bench) -> None:
                 await verb
     assert [state.mailbox for state in await box.queue.list(box.topic)] == [box.mailbox]
     await box.flows(await box.subscribe())
-    assert heard == [box.topic]
+    assert published == [box.topic]
 
 
 @CASES.case(59)

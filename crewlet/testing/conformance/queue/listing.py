@@ -17,9 +17,9 @@ CASES: Final = Table()
 
 async def _listed(queue: EventQueue, pattern: str, *names: str) -> list[Mailbox]:
     """The mailboxes of a pattern whose topic contains one of the names."""
-    found = [state.mailbox for state in await queue.list(pattern)]
-    assert len(found) == len(set(found)), "a mailbox is listed twice"
-    return sorted(one for one in found if any(name in one.topic for name in names))
+    mailboxes = [state.mailbox for state in await queue.list(pattern)]
+    assert len(mailboxes) == len(set(mailboxes)), "a mailbox is listed twice"
+    return sorted(one for one in mailboxes if any(name in one.topic for name in names))
 
 
 @CASES.case(62)
@@ -39,9 +39,9 @@ async def a_listing_is_the_same_on_every_node(bench: Bench) -> None:
     """It does not matter which node created a mailbox, or whether that node still runs."""
     one = await bench.mailbox()
     two = await one.peer()
-    mine = two.sibling("two")
-    await mine.queue.ensure(*mine.pair)
-    both = [one.mailbox, mine.mailbox]
+    peer_box = two.sibling("two")
+    await peer_box.queue.ensure(*peer_box.pair)
+    both = [one.mailbox, peer_box.mailbox]
     assert await _listed(one.queue, one.topic, one.topic) == both
     assert await _listed(two.queue, one.topic, one.topic) == both
     await one.queue.stop()
@@ -62,8 +62,8 @@ async def a_listing_names_pairs_exactly(bench: Bench) -> None:
             (".A", f"{name} G/é"),
         )
     )
-    for pair in pairs:
-        assert await queue.ensure(pair.topic, pair.group) is True
+    for mailbox in pairs:
+        assert await queue.ensure(mailbox.topic, mailbox.group) is True
     assert await _listed(queue, topics.EVENTS, name) == pairs
 
 

@@ -18,10 +18,10 @@ from crewlet.testing.conformance.queue.reader import Reader, Said
 
 CASES: Final = Table()
 
-UNHURRIED: Final = Backoff(first_s=1.4, longest_s=1.4)
+SLOW_BACKOFF: Final = Backoff(first_s=1.4, longest_s=1.4)
 """A backoff long enough that the waiting messages are certainly fetched first."""
 
-FOR_GOOD: Final = Defer("not mine", retry_after_s=3600.0)
+LONG_DEFERRAL: Final = Defer("not mine", retry_after_s=3600.0)
 
 
 @CASES.case(36, 45, 51)
@@ -47,13 +47,13 @@ async def a_publishers_cancellation_never_reaches_a_handler(bench: Bench) -> Non
     await box.subscribe(reader)
     peer = await box.peer()
 
-    async def say() -> None:
+    async def send_and_block() -> None:
         await peer.send("a")
         await asyncio.Event().wait()
 
-    saying = asyncio.create_task(say())
+    publisher = asyncio.create_task(send_and_block())
     await reader.until("a")
-    saying.cancel()
+    publisher.cancel()
     await peer.queue.stop()
     await bench.silence()
     assert reader.ended == 0
@@ -66,7 +66,7 @@ async def a_publishers_cancellation_never_reaches_a_handler(bench: Bench) -> Non
 @CASES.case(38)
 async def a_failure_returns_behind_waiting_mail(bench: Bench) -> None:
     """The waiting messages are handled during the backoff."""
-    box = await bench.mailbox(backoff=UNHURRIED)
+    box = await bench.mailbox(backoff=SLOW_BACKOFF)
     reader = Reader({"a": [Nak("planted")]})
     reader.hold("a")
     await box.subscribe(reader)
@@ -80,7 +80,7 @@ async def a_failure_returns_behind_waiting_mail(bench: Bench) -> None:
 @CASES.case(38)
 async def a_newer_message_of_the_conversation_overtakes_a_failed_one(bench: Bench) -> None:
     """Separate handler calls are not ordered: the newer message runs first, alone."""
-    box = await bench.mailbox(backoff=UNHURRIED)
+    box = await bench.mailbox(backoff=SLOW_BACKOFF)
     reader = Reader({"a": [Nak("planted")]})
     reader.hold("a")
     await box.subscribe_batch(reader)
@@ -111,9 +111,9 @@ async def redelivery_rotates_across_members(bench: Bench) -> None:
     """A failed message may be redelivered to another member of the group."""
     one = await bench.mailbox()
     two = await one.peer()
-    fails: list[Said] = [Nak("planted")] * 6
-    first = Reader({"a": fails})
-    second = Reader({"a": fails})
+    naks: list[Said] = [Nak("planted")] * 6
+    first = Reader({"a": naks})
+    second = Reader({"a": naks})
     await one.subscribe(first)
     await two.subscribe(second)
     await one.send("a")
@@ -146,8 +146,8 @@ async def exhausted_redeliveries_dead_letter_the_event(bench: Bench) -> None:
 async def a_deferral_on_the_last_delivery_is_a_dead_letter(bench: Bench) -> None:
     """The delivery limit applies to deferrals too."""
     box = await bench.mailbox()
-    fails: list[Said] = [Nak("planted")] * (MAX_DELIVERIES - 1)
-    reader = Reader({"a": [*fails, Defer("too late", retry_after_s=0.0)]})
+    naks: list[Said] = [Nak("planted")] * (MAX_DELIVERIES - 1)
+    reader = Reader({"a": [*naks, Defer("too late", retry_after_s=0.0)]})
     await box.subscribe(reader)
     await box.send("a")
     await box.emptied()
@@ -161,7 +161,7 @@ async def a_deferral_on_the_last_delivery_is_a_dead_letter(bench: Bench) -> None
 async def a_handler_is_told_how_many_deliveries_are_left(bench: Bench) -> None:
     """The count stays with the message through failures, deferrals and a change of reader."""
     box = await bench.mailbox()
-    reader = Reader({"a": [RuntimeError("planted"), Nak("planted"), FOR_GOOD]})
+    reader = Reader({"a": [RuntimeError("planted"), Nak("planted"), LONG_DEFERRAL]})
     await box.subscribe(reader)
     await box.send("a")
     await reader.until("a", "a", "a")
@@ -178,7 +178,7 @@ async def a_handler_is_told_how_many_deliveries_are_left(bench: Bench) -> None:
 async def defer_delivery_leaves_the_event_and_stops_consuming(bench: Bench) -> None:
     """A deferral pauses the reader, and all messages wait until it resumes."""
     box = await bench.mailbox()
-    reader = Reader({"a": [FOR_GOOD]})
+    reader = Reader({"a": [LONG_DEFERRAL]})
     await box.subscribe(reader)
     await box.send("a")
     await reader.until_ended(1)
@@ -207,7 +207,7 @@ async def a_deferral_spends_one_delivery(bench: Bench) -> None:
     """A deferral costs exactly one delivery, also if a peer gets the message next."""
     one = await bench.mailbox()
     two = await one.peer()
-    first = Reader({"a": [FOR_GOOD]})
+    first = Reader({"a": [LONG_DEFERRAL]})
     second = Reader()
     await one.subscribe(first)
     await one.send("a")
@@ -237,8 +237,8 @@ async def what_cannot_be_read_is_dropped(bench: Bench) -> None:
 async def a_backoff_doubles_to_half_a_minute(bench: Bench) -> None:
     """The backoff starts at 1 s and doubles with each failure. A deferral is no failure."""
     box = await bench.mailbox(backoff=Backoff())
-    fails: list[Said] = [Nak("planted")] * 7
-    reader = Reader({"a": [*fails[:1], Defer("moved", retry_after_s=0.0), *fails[1:]]})
+    naks: list[Said] = [Nak("planted")] * 7
+    reader = Reader({"a": [*naks[:1], Defer("moved", retry_after_s=0.0), *naks[1:]]})
     await box.subscribe(reader)
     await box.send("a")
     await pass_time(120)

@@ -32,7 +32,7 @@ async def _all_raise_at_once(verbs: Mapping[str, Verb], kind: type[BaseException
     await asyncio.gather(*(all_raise({name: verb}, kind) for name, verb in verbs.items()))
 
 
-async def _back(queue: EventQueue, pattern: str) -> None:
+async def _until_reconnected(queue: EventQueue, pattern: str) -> None:
     """Wait until this client has reconnected."""
     deadline = now() + SOON_S
     while True:
@@ -51,7 +51,7 @@ async def broker_verbs_say_that_the_broker_is_gone(bench: Bench) -> None:
     await bench.harness.down()
     await _all_raise_at_once(verbs, Unavailable)
     await bench.harness.up()
-    await _back(box.queue, box.topic)
+    await _until_reconnected(box.queue, box.topic)
     listed = [state.mailbox for state in await box.queue.list(box.topic)]
     assert listed == [box.mailbox]
     for verb in broker_verbs(box.queue, *box.pair).values():
@@ -106,7 +106,7 @@ async def local_verbs_answer_without_the_broker(bench: Bench) -> None:
     await box.flows(reader)
     await box.emptied()
     await bench.harness.down()
-    wanted = {
+    expected = {
         "hold": True,
         "lift": True,
         "quiesce": True,
@@ -116,11 +116,11 @@ async def local_verbs_answer_without_the_broker(bench: Bench) -> None:
     }
     for name, verb in local_verbs(box.queue, *box.pair).items():
         began = now()
-        assert await verb() is wanted[name], name
+        assert await verb() is expected[name], name
         assert now() - began < SOON_S / 2, f"{name} waited for the broker"
     assert await box.queue.wait_for_handlers(0.0) == 0
     await bench.harness.up()
-    await _back(box.queue, box.topic)
+    await _until_reconnected(box.queue, box.topic)
     await box.queue.stop()
     heir = await box.peer()
     await heir.flows(await heir.subscribe(), "heir")
@@ -151,7 +151,7 @@ async def delete_still_detaches(bench: Bench) -> None:
     assert await box.queue.detach(*box.pair) is False
     assert await box.queue.quiesce(*box.pair) is False
     await bench.harness.up()
-    await _back(box.queue, box.topic)
+    await _until_reconnected(box.queue, box.topic)
     assert await box.state() is not None
     await box.send("a")
     await bench.silence()
@@ -164,18 +164,18 @@ async def stopped_during_an_outage_is_not_live(bench: Bench) -> None:
     """Stopping needs no broker. Afterwards every call raises NotLive, never Unavailable."""
     box = await bench.mailbox()
     await box.subscribe()
-    idle = await bench.queue(started=False)
+    unstarted = await bench.queue(started=False)
     await bench.harness.down()
     began = now()
     await box.queue.stop()
     assert now() - began < SOON_S
-    for queue in (box.queue, idle):
+    for queue in (box.queue, unstarted):
         await all_raise(all_verbs(queue, *box.pair), NotLive)
     async with raises(Unavailable):
-        await idle.start()
-    await all_raise(all_verbs(idle, *box.pair), NotLive)
+        await unstarted.start()
+    await all_raise(all_verbs(unstarted, *box.pair), NotLive)
     await bench.harness.up()
-    await idle.start()
+    await unstarted.start()
     await box.queue.start()
     await box.flows(await box.subscribe())
 
@@ -194,7 +194,7 @@ async def an_outcome_of_an_outage_is_not_lost(bench: Bench) -> None:
     await reader.until_ended(1)
     await bench.silence()
     await bench.harness.up()
-    await _back(box.queue, box.topic)
+    await _until_reconnected(box.queue, box.topic)
     await box.emptied()
     await box.flows(reader)
     assert reader.names == ["a", "control"]
@@ -218,7 +218,7 @@ async def detach_answers_while_an_outcome_waits_for_the_broker(bench: Bench) -> 
     assert await box.queue.detach(*box.pair) is True
     assert now() - began < SOON_S / 2
     await bench.harness.up()
-    await _back(box.queue, box.topic)
+    await _until_reconnected(box.queue, box.topic)
     peer = await box.peer()
     heir = await peer.subscribe()
     await heir.until("b")
@@ -246,7 +246,7 @@ async def readers_go_on_after_an_outage(bench: Bench) -> None:
     await bench.silence()
     await bench.harness.up()
     for queue in (box.queue, other.queue):
-        await _back(queue, box.topic)
+        await _until_reconnected(queue, box.topic)
     await other.send("a", "b")
     await reader.until("a", "b")
     async with asyncio.timeout(SOON_S):
@@ -272,7 +272,7 @@ async def an_outage_gives_nobody_s_mail_to_a_peer(bench: Bench) -> None:
     await bench.silence()
     await bench.harness.up()
     for queue in (one.queue, two.queue):
-        await _back(queue, one.topic)
+        await _until_reconnected(queue, one.topic)
     await two.flows(second)
     await bench.silence()
     assert second.names == ["control"]

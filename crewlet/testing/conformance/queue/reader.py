@@ -12,6 +12,7 @@ from crewlet.events import Event, Trace
 from crewlet.testing.conformance.harness import SOON_S
 
 type Said = Outcome | Exception | None
+"""What a scripted call does: it returns the outcome, or raises the exception."""
 
 BEGIN: Final = datetime(2026, 3, 1, tzinfo=UTC)
 _seconds = itertools.count(1_000)
@@ -30,12 +31,12 @@ def event(topic: str, name: str, *, key: str = "", at: float | None = None) -> E
     )
 
 
-def name_of(one: Event) -> str:
-    return one.extra("name", str, "")
+def name_of(event: Event) -> str:
+    return event.extra("name", str, "")
 
 
-def key_of(one: Event) -> str:
-    return one.extra("key", str, "")
+def key_of(event: Event) -> str:
+    return event.extra("key", str, "")
 
 
 class Reader:
@@ -58,19 +59,19 @@ class Reader:
             for one in batch.events:
                 if held := self._held.get(name_of(one)):
                     await held.wait()
-            return self._say(batch)
+            return self._scripted_outcome(batch)
         finally:
             self.ended += 1
             self._changed.set()
 
-    def _say(self, batch: Batch) -> Outcome | None:
-        for one in batch.events:
-            said = self._script.get(name_of(one))
-            if said:
-                answer = said.pop(0)
-                if isinstance(answer, Exception):
-                    raise answer
-                return answer
+    def _scripted_outcome(self, batch: Batch) -> Outcome | None:
+        for event in batch.events:
+            script = self._script.get(name_of(event))
+            if script:
+                outcome = script.pop(0)
+                if isinstance(outcome, Exception):
+                    raise outcome
+                return outcome
         return None
 
     # -- control ------------------------------------------------------------------------
@@ -104,24 +105,24 @@ class Reader:
 
     async def until(self, *names: str) -> None:
         """Wait until each name has been passed to the handler as often as it is listed here."""
-        begun = [name_of(one) for batch in self.calls for one in batch.events]
-        async with _soon(f"{names} came"):
-            while not all(begun.count(name) >= names.count(name) for name in names):
-                await self._change()
-                begun = [name_of(one) for batch in self.calls for one in batch.events]
+        received = [name_of(one) for batch in self.calls for one in batch.events]
+        async with _deadline(f"{names} came"):
+            while not all(received.count(name) >= names.count(name) for name in names):
+                await self._next_change()
+                received = [name_of(one) for batch in self.calls for one in batch.events]
 
     async def until_ended(self, number: int) -> None:
         """Wait until `number` calls have ended."""
-        async with _soon(f"{number} ends"):
+        async with _deadline(f"{number} ends"):
             while self.ended < number:
-                await self._change()
+                await self._next_change()
 
-    async def _change(self) -> None:
+    async def _next_change(self) -> None:
         self._changed.clear()
         await self._changed.wait()
 
 
-class _soon:
+class _deadline:
     """A deadline whose error names what it waited for."""
 
     def __init__(self, what: str) -> None:

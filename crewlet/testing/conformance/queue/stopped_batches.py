@@ -16,7 +16,9 @@ CASES: Final = Table()
 LONG_S: Final = 60.0
 
 
-async def _lingering(bench: Bench, linger_s: float = LONG_S) -> tuple[MailboxFixture, Reader]:
+async def _lingering_reader(
+    bench: Bench, linger_s: float = LONG_S
+) -> tuple[MailboxFixture, Reader]:
     """A batch reader that has received one message and waits for more."""
     box = await bench.mailbox()
     reader = await box.subscribe_batch(linger_s=linger_s)
@@ -26,7 +28,7 @@ async def _lingering(bench: Bench, linger_s: float = LONG_S) -> tuple[MailboxFix
     return box, reader
 
 
-async def _three(bench: Bench, reader: Reader) -> MailboxFixture:
+async def _three_partitions(bench: Bench, reader: Reader) -> MailboxFixture:
     """A batch of three partitions, with the handler blocked in the first."""
     box = await bench.mailbox()
     for name in "abc":
@@ -38,22 +40,22 @@ async def _three(bench: Bench, reader: Reader) -> MailboxFixture:
     return box
 
 
-async def _heir_reads(box: MailboxFixture, *names: str) -> Reader:
+async def _peer_reads(box: MailboxFixture, *names: str) -> Reader:
     """Check that another node reads these events one by one, in this order."""
     peer = await box.peer()
-    heir = await peer.subscribe()
-    await heir.until(*names)
+    successor = await peer.subscribe()
+    await successor.until(*names)
     await peer.emptied()
-    assert heir.names == list(names)
-    return heir
+    assert successor.names == list(names)
+    return successor
 
 
 @CASES.case(74, 83)
 async def stop_cancels_a_lingering_drain(bench: Bench) -> None:
     """The handler is not called, and the messages are requeued before `stop` returns."""
-    box, reader = await _lingering(bench)
+    box, reader = await _lingering_reader(bench)
     await box.queue.stop()
-    heir = await _heir_reads(box, "a")
+    heir = await _peer_reads(box, "a")
     assert reader.batches == []
     assert heir.headrooms("a") == [23]
 
@@ -61,9 +63,9 @@ async def stop_cancels_a_lingering_drain(bench: Bench) -> None:
 @CASES.case(72, 83)
 async def pause_during_linger_retains(bench: Bench) -> None:
     """A pause does not flush the batch: all of it is requeued."""
-    box, reader = await _lingering(bench)
+    box, reader = await _lingering_reader(bench)
     await box.queue.pause_delivery()
-    heir = await _heir_reads(box, "a")
+    heir = await _peer_reads(box, "a")
     assert reader.batches == []
     assert heir.headrooms("a") == [23]
 
@@ -71,7 +73,7 @@ async def pause_during_linger_retains(bench: Bench) -> None:
 @CASES.case(83, 136)
 async def a_hold_during_linger_is_released_in_place(bench: Bench) -> None:
     """The batch is requeued, and the reader collects it again when the hold is lifted."""
-    box, reader = await _lingering(bench, linger_s=0.6 + bench.slack_s)
+    box, reader = await _lingering_reader(bench, linger_s=0.6 + bench.slack_s)
     await box.queue.hold(*box.pair, "run")
     await bench.silence()
     await box.send("b", key="k")
@@ -86,9 +88,9 @@ async def a_hold_during_linger_is_released_in_place(bench: Bench) -> None:
 @CASES.case(67, 83)
 async def detach_during_linger_gives_the_drain_back(bench: Bench) -> None:
     """When `detach` returns, a peer gets the messages at once."""
-    box, reader = await _lingering(bench)
+    box, reader = await _lingering_reader(bench)
     assert await box.queue.detach(*box.pair) is True
-    heir = await _heir_reads(box, "a")
+    heir = await _peer_reads(box, "a")
     assert reader.batches == []
     assert heir.headrooms("a") == [23]
 
@@ -96,9 +98,9 @@ async def detach_during_linger_gives_the_drain_back(bench: Bench) -> None:
 @CASES.case(65, 83)
 async def quiesce_during_linger_gives_the_drain_back(bench: Bench) -> None:
     """The reader fetches nothing more and keeps nothing in flight."""
-    box, reader = await _lingering(bench)
+    box, reader = await _lingering_reader(bench)
     assert await box.queue.quiesce(*box.pair) is True
-    await _heir_reads(box, "a")
+    await _peer_reads(box, "a")
     assert reader.batches == []
 
 
@@ -106,9 +108,9 @@ async def quiesce_during_linger_gives_the_drain_back(bench: Bench) -> None:
 async def a_deferral_stops_the_rest(bench: Bench) -> None:
     """The deferred partition and the rest are requeued in order, and each loses one delivery."""
     reader = Reader({"a": [Defer("not mine", retry_after_s=3600.0)]})
-    box = await _three(bench, reader)
+    box = await _three_partitions(bench, reader)
     reader.release("a")
-    heir = await _heir_reads(box, "a", "b", "c")
+    heir = await _peer_reads(box, "a", "b", "c")
     assert reader.batches == [["a"]]
     assert [heir.headrooms(name) for name in "abc"] == [[23], [23], [23]]
 
@@ -117,7 +119,7 @@ async def a_deferral_stops_the_rest(bench: Bench) -> None:
 async def a_hold_between_partitions_stops_the_rest(bench: Bench) -> None:
     """The running call finishes and counts. The other partitions are requeued."""
     reader = Reader()
-    box = await _three(bench, reader)
+    box = await _three_partitions(bench, reader)
     await box.queue.hold(*box.pair, "run")
     reader.release("a")
     await reader.until_ended(1)
@@ -133,11 +135,11 @@ async def a_hold_between_partitions_stops_the_rest(bench: Bench) -> None:
 async def a_pause_between_partitions_stops_the_rest(bench: Bench) -> None:
     """The drain of a client ends with the running call."""
     reader = Reader()
-    box = await _three(bench, reader)
+    box = await _three_partitions(bench, reader)
     await box.queue.pause_delivery()
     reader.release("a")
     assert await box.queue.wait_for_handlers(10.0) == 0
-    heir = await _heir_reads(box, "b", "c")
+    heir = await _peer_reads(box, "b", "c")
     assert reader.batches == [["a"]]
     assert (heir.headrooms("b"), heir.headrooms("c")) == ([23], [23])
 
@@ -146,7 +148,7 @@ async def a_pause_between_partitions_stops_the_rest(bench: Bench) -> None:
 async def a_detach_between_partitions_stops_the_rest(bench: Bench) -> None:
     """The other partitions are requeued at once. The running handler's outcome applies."""
     reader = Reader()
-    box = await _three(bench, reader)
+    box = await _three_partitions(bench, reader)
     assert await box.queue.detach(*box.pair) is True
     peer = await box.peer()
     heir = await peer.subscribe()
@@ -162,10 +164,10 @@ async def a_detach_between_partitions_stops_the_rest(bench: Bench) -> None:
 async def a_publish_in_the_middle_does_not_move_the_splice(bench: Bench) -> None:
     """Requeued messages precede those published meanwhile, whatever their timestamps."""
     reader = Reader({"a": [Defer("not mine", retry_after_s=3600.0)]})
-    box = await _three(bench, reader)
+    box = await _three_partitions(bench, reader)
     await box.send("d", key="d", at=0.0)
     reader.release("a")
-    heir = await _heir_reads(box, "a", "b", "c", "d")
+    heir = await _peer_reads(box, "a", "b", "c", "d")
     assert heir.headrooms("d") == [24]
 
 
@@ -173,9 +175,9 @@ async def a_publish_in_the_middle_does_not_move_the_splice(bench: Bench) -> None
 async def stop_hands_back_what_it_cuts(bench: Bench) -> None:
     """A running handler is cancelled, and a peer gets all messages at once and in order."""
     reader = Reader()
-    box = await _three(bench, reader)
+    box = await _three_partitions(bench, reader)
     await box.queue.stop()
-    heir = await _heir_reads(box, "a", "b", "c")
+    heir = await _peer_reads(box, "a", "b", "c")
     assert reader.ended == 1
     assert box.queue.in_flight_count == 0
     assert [heir.headrooms(name) for name in "abc"] == [[23], [23], [23]]

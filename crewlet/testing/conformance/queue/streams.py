@@ -25,13 +25,13 @@ class Ear:
         self.heard: list[tuple[str, Event]] = []
         self._changed = asyncio.Event()
 
-    def __call__(self, topic: str, said: Event) -> None:
-        self.heard.append((topic, said))
+    def __call__(self, topic: str, event: Event) -> None:
+        self.heard.append((topic, event))
         self._changed.set()
 
     @property
     def names(self) -> list[str]:
-        return [name_of(said) for _, said in self.heard]
+        return [name_of(event) for _, event in self.heard]
 
     async def until(self, name: str) -> None:
         async with asyncio.timeout(SOON_S):
@@ -40,7 +40,7 @@ class Ear:
                 await self._changed.wait()
 
 
-async def _say(queue: EventQueue, topic: str, *names: str) -> None:
+async def _publish(queue: EventQueue, topic: str, *names: str) -> None:
     for name in names:
         await queue.publish(topic, event(topic, name))
 
@@ -54,7 +54,7 @@ async def broadcasts_reach_every_reader(bench: Bench) -> None:
     ears = [Ear(), Ear(), Ear()]
     for queue, ear in zip((one, one, two), ears, strict=True):
         await queue.subscribe_stream(topic, ear)
-    await _say(one, topic, "a", "b", "c")
+    await _publish(one, topic, "a", "b", "c")
     for ear in ears:
         await ear.until("c")
         assert ear.names == ["a", "b", "c"]
@@ -69,7 +69,7 @@ async def a_stream_sees_a_peer(bench: Bench) -> None:
     topic = topics.event(bench.name())
     ear = Ear()
     await one.subscribe_stream(topics.EVENTS, ear)
-    await _say(two, topic, "from the peer")
+    await _publish(two, topic, "from the peer")
     await ear.until("from the peer")
     assert ear.heard[-1][1].node == "node-2"
 
@@ -80,9 +80,9 @@ async def a_stream_begins_now(bench: Bench) -> None:
     queue = await bench.queue()
     topic = topics.event(bench.name())
     ear = Ear()
-    await _say(queue, topic, "before")
+    await _publish(queue, topic, "before")
     await queue.subscribe_stream(topic, ear)
-    await _say(queue, topic, "after")
+    await _publish(queue, topic, "after")
     await ear.until("after")
     await bench.silence()
     assert ear.names == ["after"]
@@ -94,19 +94,19 @@ async def a_pattern_filters_a_stream(bench: Bench) -> None:
     queue = await bench.queue()
     name = bench.name()
     stem = topics.event(name)
-    star = Ear()
-    rest = Ear()
-    await queue.subscribe_stream(f"{stem}.*", star)
-    await queue.subscribe_stream(f"{stem}.>", rest)
+    one_segment = Ear()
+    any_segments = Ear()
+    await queue.subscribe_stream(f"{stem}.*", one_segment)
+    await queue.subscribe_stream(f"{stem}.>", any_segments)
     for tail in ("", ".x", ".x.y", ".z"):
-        await _say(queue, f"{stem}{tail}", f"at{tail}")
-    await star.until("at.z")
-    await rest.until("at.z")
-    assert star.names == ["at.x", "at.z"]
-    assert rest.names == ["at.x", "at.x.y", "at.z"]
+        await _publish(queue, f"{stem}{tail}", f"at{tail}")
+    await one_segment.until("at.z")
+    await any_segments.until("at.z")
+    assert one_segment.names == ["at.x", "at.z"]
+    assert any_segments.names == ["at.x", "at.x.y", "at.z"]
     for wide in (">", "*", "*.x", topics.EVENTS.split(".", maxsplit=1)[0] + ".>", ""):
         async with raises(ValueError):
-            await queue.subscribe_stream(wide, star)
+            await queue.subscribe_stream(wide, one_segment)
 
 
 @CASES.case(209)
@@ -118,11 +118,11 @@ async def unsubscribing_ends_a_stream(bench: Bench) -> None:
     open_ = Ear()
     subscription = await queue.subscribe_stream(topic, closed)
     await queue.subscribe_stream(topic, open_)
-    await _say(queue, topic, "a")
+    await _publish(queue, topic, "a")
     await closed.until("a")
     await subscription.close()
     await subscription.close()
-    await _say(queue, topic, "b")
+    await _publish(queue, topic, "b")
     await open_.until("b")
     await bench.silence()
     assert closed.names == ["a"]
@@ -142,7 +142,7 @@ async def a_failing_reader_is_isolated(bench: Bench) -> None:
 
     await queue.subscribe_stream(topic, fail)
     await queue.subscribe_stream(topic, ear)
-    await _say(queue, topic, "a", "b")
+    await _publish(queue, topic, "a", "b")
     await ear.until("b")
     assert (calls, ear.names) == (["a", "b"], ["a", "b"])
 
@@ -156,7 +156,7 @@ async def what_is_no_event_is_not_told(bench: Bench) -> None:
     await queue.subscribe_stream(topic, ear)
     client = await bench.client()
     await client.publish(topic, b"{", message_id=topic)
-    await _say(queue, topic, "a")
+    await _publish(queue, topic, "a")
     await ear.until("a")
     assert ear.names == ["a"]
 
@@ -186,10 +186,10 @@ async def a_stream_goes_on_through_a_drain(bench: Bench) -> None:
     await one.subscribe_stream(topic, ear)
     await two.subscribe_stream(topic, other)
     await one.pause_delivery()
-    await _say(two, topic, "a")
+    await _publish(two, topic, "a")
     await ear.until("a")
     await one.stop()
-    await _say(two, topic, "b")
+    await _publish(two, topic, "b")
     await other.until("b")
     assert ear.names == ["a"]
     assert Mailbox(topic, topic) not in [state.mailbox for state in await two.list(topic)]

@@ -28,8 +28,8 @@ def broker_verbs(queue: EventQueue, topic: str, group: str) -> Mapping[str, Verb
 
 
 def publish_verb(queue: EventQueue, topic: str, name: str) -> Mapping[str, Verb]:
-    said = event(topic, name)
-    return {"publish": lambda: queue.publish(topic, said, within_s=0.3)}
+    published = event(topic, name)
+    return {"publish": lambda: queue.publish(topic, published, within_s=0.3)}
 
 
 def local_verbs(queue: EventQueue, topic: str, group: str) -> Mapping[str, Verb]:
@@ -55,11 +55,11 @@ def all_verbs(queue: EventQueue, topic: str, group: str) -> Mapping[str, Verb]:
 
 async def all_raise(verbs: Mapping[str, Verb], kind: type[BaseException]) -> None:
     """Check that each call raises this error, and report what it did instead."""
-    wrong = []
+    problems = []
     for name, verb in verbs.items():
         try:
-            wrong.append(f"{name} answered {await verb()!r}")
+            problems.append(f"{name} answered {await verb()!r}")
         except Exception as error:
             if not isinstance(error, kind):
-                wrong.append(f"{name} raised {error!r}")
-    assert not wrong, "; ".join(wrong)
+                problems.append(f"{name} raised {error!r}")
+    assert not problems, "; ".join(problems)

@@ -145,22 +145,27 @@ class Audit:
                     "stream", f"{description}, from a history that the restored log does not have"
                 )
 
-    def _check_floor(self, node: str, offset: Offset, told: str) -> None:
+    def _check_floor(self, node: str, offset: Offset, description: str) -> None:
         """Fail if a node answered although it should know that it lacks records below the floor.
 
         A node that recently could not reach the log is excused: it may serve stale reads under the
         last floor that it knew.
         """
-        known_s = self._time() - FLOOR_NEWS_S
-        if self._world.log_missed_at_s.get(node, 0.0) >= known_s:
+        news_deadline_s = self._time() - FLOOR_NEWS_S
+        if self._world.log_missed_at_s.get(node, 0.0) >= news_deadline_s:
             return
-        if self._world.blind_since.get(node, known_s) < known_s:
-            self._fail("floor", f"{told}, although it has long been unable to read the floor")
-        due = [floor for at_s, floor in self._floors if at_s < known_s]
-        if due and self.truth.fork is None:
-            lacks = (one.copy.offset for one in self.truth.head.history())
-            if any(offset < one and one[1] < due[-1].seq for one in lacks):
-                self._fail("floor", f"{told}, long after the floor had risen to {due[-1].seq}")
+        if self._world.blind_since.get(node, news_deadline_s) < news_deadline_s:
+            self._fail(
+                "floor", f"{description}, although it has long been unable to read the floor"
+            )
+        known_floors = [floor for at_s, floor in self._floors if at_s < news_deadline_s]
+        if known_floors and self.truth.fork is None:
+            offsets = (one.copy.offset for one in self.truth.head.history())
+            if any(offset < one and one[1] < known_floors[-1].seq for one in offsets):
+                self._fail(
+                    "floor",
+                    f"{description}, long after the floor had risen to {known_floors[-1].seq}",
+                )
 
     def _keep(self, answer: Answer[Any], key: str | None, began: float) -> None:
         """Keep a linearizable read, one call for each key, for the check in `finish`."""
@@ -213,14 +218,14 @@ class Audit:
             self._fail("purge", f"a purge below {below} came before its floor was published")
         if subject:
             return
-        known_s = self._time() - TRIM_PASS_S
+        pass_start_s = self._time() - TRIM_PASS_S
         now_us = self._world.stamp_us()
         for key, (since_s, until_us) in self._holds.items():
-            if since_s < known_s and until_us > now_us:
+            if since_s < pass_start_s and until_us > now_us:
                 self._fail("purge", f"a purge below {below} passed {key}")
         evicted = {node for one in self.truth.by_time.values() for node in one.copy.evicted}
         for node, (since_s, furthest) in self._reported.items():
-            if since_s < known_s and below > furthest and node not in evicted:
+            if since_s < pass_start_s and below > furthest and node not in evicted:
                 self._fail("purge", f"a purge below {below} passed {node}, which is at {furthest}")
 
     def finish(self) -> None:
@@ -231,12 +236,14 @@ class Audit:
         """
         fork_s = self.truth.fork_s
         calls = [call for call in self._reads if call.ended < fork_s]
-        kept = {one.op for one in self.truth.head.history()}
+        ops_in_log = {one.op for one in self.truth.head.history()}
         for op_id, attempts in self.attempts.items():
             op = self.truth.operations[op_id]
             outcomes = [one.outcome for one in attempts]
             # A repeat cannot know of an effect that a re-anchor has given up.
-            was_told_no_effect = outcomes[-1] in ("rejected", "unchanged", "used") and op_id in kept
+            was_told_no_effect = (
+                outcomes[-1] in ("rejected", "unchanged", "used") and op_id in ops_in_log
+            )
             was_told_no_effect = was_told_no_effect or set(outcomes) == {"refused"}
             if (
                 was_told_no_effect

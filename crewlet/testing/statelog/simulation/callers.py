@@ -120,12 +120,12 @@ class Callers:
 
     def _pick(self, version: int) -> Machine | None:
         """Return a random live node of at least this version, or None."""
-        able = [
+        candidates = [
             one
             for one in self._machines.values()
             if one.incarnation.alive and one.version >= version
         ]
-        return self._random.choice(able) if able else None
+        return self._random.choice(candidates) if candidates else None
 
     def _plan(self, op: Operation, delay_s: float) -> None:
         self.busy += 1

@@ -85,8 +85,8 @@ class Faults:
 
     async def polling(self, node: str, lasts_s: float) -> None:
         """A slow node is read so often that one of its barriers is always in flight."""
-        for turn in range(int(lasts_s / POLL_S)):
-            self._world.runtime.later(turn * POLL_S, lambda: self._callers.poll(node))
+        for number in range(int(lasts_s / POLL_S)):
+            self._world.runtime.later(number * POLL_S, lambda: self._callers.poll(node))
         await self._during("slow_node", node, lasts_s)
 
     async def disk_errors(self, node: str, lasts_s: float) -> None:
@@ -174,10 +174,14 @@ class Faults:
     async def reanchor(self) -> None:
         """Have a node that cannot follow the restored log declare its copy the log's history."""
         healths = [(one, one.health()) for one in self._machines.values() if one.incarnation.alive]
-        stuck = [one for one, its in healths if its and (its.wrong_stream or its.below_floor)]
+        stuck = [
+            one for one, health in healths if health and (health.wrong_stream or health.below_floor)
+        ]
         generation = self._audit.truth.head.copy.offset[0]
-        done = any(its and its.position.generation == generation > 1 for _, its in healths)
-        if stuck and not done:
+        is_reanchored = any(
+            health and health.position.generation == generation > 1 for _, health in healths
+        )
+        if stuck and not is_reanchored:
             machine = self._random.choice(stuck)
             self._world.runtime.spawn(machine.reanchor(), machine.incarnation)
             late = self._audit.truth.last_record

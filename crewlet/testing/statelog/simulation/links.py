@@ -50,10 +50,10 @@ class Link:
         world = self.world
         sleep = self.world.runtime.sleep
         world.step(self.node)
-        fate = "cut" if self.is_cut else self._fate()
-        if fate == "late_request":
-            world.runtime.later(LATE_S * world.random.random(), lambda: _quietly(act))
-        elif fate not in ("cut", "lost_request"):
+        fault = "cut" if self.is_cut else self._draw_fault()
+        if fault == "late_request":
+            world.runtime.later(LATE_S * world.random.random(), lambda: _ignoring_errors(act))
+        elif fault not in ("cut", "lost_request"):
             await sleep(self.delay_s())
             try:
                 result = act()
@@ -61,19 +61,19 @@ class Link:
                 await sleep(within_s)
                 raise
             except CrewletError:
-                if fate != "lost_ack":
+                if fault != "lost_ack":
                     await sleep(self.delay_s())
                     raise
             else:
                 world.step(self.node)
-                if fate != "lost_ack":
-                    await sleep(within_s * world.random.random() if fate else self.delay_s())
+                if fault != "lost_ack":
+                    await sleep(within_s * world.random.random() if fault else self.delay_s())
                     if self.incarnation.alive:
                         return result
         await sleep(within_s)
         raise silence(f"no answer within {within_s:g} s")
 
-    def _fate(self) -> str:
+    def _draw_fault(self) -> str:
         """Draw the fault that hits one request. Return its name, or "" for no fault."""
         world = self.world
         roll = 1.0 if world.calm else world.random.random()
@@ -84,7 +84,7 @@ class Link:
         return ""
 
 
-def _quietly(act: Callable[[], object]) -> None:
+def _ignoring_errors(act: Callable[[], object]) -> None:
     with contextlib.suppress(CrewletError):
         act()
 

@@ -77,8 +77,8 @@ class Plan(Struct, frozen=True):
 def in_version_2(command: Command[Any]) -> Command[Any]:
     """The same command, with a record that only the newer build reads."""
 
-    def decide(tables: Tables, args: Any, deciding: WriteContext) -> Draft | Unchanged:
-        draft = command.decide(tables, args, deciding)
+    def decide(tables: Tables, args: Any, context: WriteContext) -> Draft | Unchanged:
+        draft = command.decide(tables, args, context)
         return structs.replace(draft, v=2) if isinstance(draft, Draft) else draft
 
     return replace(command, name=f"{command.name}2", decide=decide)

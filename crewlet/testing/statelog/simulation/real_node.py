@@ -145,7 +145,7 @@ class RealNode(Machine):
         self.on_commit: Callable[[], None] = lambda: None
         self._servers = servers
         self._file = MemoryFile()
-        self._earlier: list[bytes] = []
+        self._file_after_commits: list[bytes] = []
         self._retained_at: Offset | None = None
 
     @property
@@ -186,8 +186,8 @@ class RealNode(Machine):
 
     def lose(self, *, everything: bool) -> None:
         """Take the node's file back by a few commits, or empty it if `everything`."""
-        del self._earlier[0 if everything else -self.world.random.randint(1, 9) :]
-        self._open(self._earlier[-1] if self._earlier else b"")
+        del self._file_after_commits[0 if everything else -self.world.random.randint(1, 9) :]
+        self._open(self._file_after_commits[-1] if self._file_after_commits else b"")
 
     def health(self) -> Health | None:
         return None if self.replica is None else self.replica.health()
@@ -211,10 +211,10 @@ class RealNode(Machine):
     async def reanchor(self) -> None:
         keeper = self._keeper
         with suppress(CrewletError, apsw.IOError):
-            agreed = await re_anchor.plan(keeper)
-            by = self.audit.truth.anchor(keeper.replica.checkpoint.at_us)
+            plan = await re_anchor.plan(keeper)
+            author = self.audit.truth.anchor(keeper.replica.checkpoint.at_us)
             self.world.note(
-                "node.reanchored", self.name, await re_anchor.re_anchor(keeper, agreed, by)
+                "node.reanchored", self.name, await re_anchor.re_anchor(keeper, plan, author)
             )
 
     def _open(self, content: bytes | None) -> None:
@@ -261,15 +261,17 @@ class RealNode(Machine):
 
     def _committed(self, replica: Replica, file: MemoryFile) -> None:
         """Have the audit check the rows after a commit, and keep the file's content for `lose`."""
-        at = schema.checkpoint(schema.ReadTables(file.db))
+        checkpoint = schema.checkpoint(schema.ReadTables(file.db))
         health = replica.health()
         values = {str(key): value for key, value in file.db.execute("SELECT * FROM register")}
-        event = "halt" if health.halted else "retain" if at.retained else "commit"
-        self.world.note(f"node.{event}", self.name, at.position.offset)
-        if not at.retained and self._retained_at == at.position.offset:
+        event = "halt" if health.halted else "retain" if checkpoint.retained else "commit"
+        self.world.note(f"node.{event}", self.name, checkpoint.position.offset)
+        if not checkpoint.retained and self._retained_at == checkpoint.position.offset:
             self._note("node.caught_up")
-        self._retained_at = at.position.offset if at.retained else None
-        digest = None if at.retained else replica.digest()
-        self.audit.committed(self.name, at.position.offset, at.at_us, values, digest)
-        self._earlier.append(file.db.serialize("main") or b"")
+        self._retained_at = checkpoint.position.offset if checkpoint.retained else None
+        digest = None if checkpoint.retained else replica.digest()
+        self.audit.committed(
+            self.name, checkpoint.position.offset, checkpoint.at_us, values, digest
+        )
+        self._file_after_commits.append(file.db.serialize("main") or b"")
         self.on_commit()

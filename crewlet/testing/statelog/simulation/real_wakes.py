@@ -38,18 +38,20 @@ class WakeSingleton:
         link = None
         while True:
             await self._world.runtime.sleep(CHECK_S)
-            able = [
+            candidates = [
                 node for node in self._nodes if node.incarnation.alive and node.replica is not None
             ]
-            if able and (link is None or not link.incarnation.alive or random.random() < 0.15):
-                link = self._take(random.choice(able))
+            if candidates and (
+                link is None or not link.incarnation.alive or random.random() < 0.15
+            ):
+                link = self._hand_over_to(random.choice(candidates))
 
     def unfinished(self) -> tuple[str, str] | None:
         """Return (invariant, problem) if the wakes of a record are still unpublished, else None."""
-        missing = self._missing(self._truth.head.copy.offset)
+        missing = self._unpublished(self._truth.head.copy.offset)
         return ("wakes", f"the wakes of {missing} were never published") if missing else None
 
-    def _take(self, node: RealNode) -> Link:
+    def _hand_over_to(self, node: RealNode) -> Link:
         self._fence += 1
         self._world.note("wakes.holder", node.name)
         link = node.link
@@ -80,10 +82,10 @@ class WakeSingleton:
             "wakes.again" if offset in self._published else "wakes.first", node, offset
         )
         self._published.add(offset)
-        if missing := self._missing(offset):
+        if missing := self._unpublished(offset):
             self._world.fail("wakes", f"{node} published {offset} before {missing}")
 
-    def _missing(self, through: Offset) -> list[Offset]:
+    def _unpublished(self, through: Offset) -> list[Offset]:
         """The records up to an offset whose wakes are unpublished. A restore loses some."""
         if self._truth.fork is not None:
             return []
