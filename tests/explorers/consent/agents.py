@@ -36,6 +36,8 @@ class Agents(Observer):
         if arguments.get("state") or tool == "workspace_finish":
             self._note_claim(request, key)
             history.disturb(key)
+        if seat == "dev" and arguments.get("state") in ("review", "done") and key != place:
+            history.disturb(place)  # its branch may now be the work of that item, with its holds
         result = self._reply(seat, Step(tool, arguments))
         if arguments.get("hold"):
             history.act(seat, "brake", key, certain='"version"' in result)

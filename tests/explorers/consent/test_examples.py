@@ -299,3 +299,15 @@ def test_a_no_counts_for_the_passed_change_although_the_agent_has_pushed_it_agai
     ask.refuse("ada", "ENG-2", "Use minutes", automerge=True)
     ask.pushes(same=True)
     assert outcome(ask, "ENG-2") == "asks"
+
+
+@pytest.mark.certifies(3509)
+def test_a_chats_work_waits_for_the_blocker_of_an_item_that_its_turn_has_claimed(ask):
+    ask.send("ada", "dev/plans", "Add a file", automerge=True)
+    ask.call("dev", "work_create", title="Add a file", assignee="dev")
+    ask.file("ada", assignee="bob")
+    ask.set("ada", "ENG-1", blocked_by={"add": ["ENG-2"]})
+    ask.call("dev", "work_update", key="ENG-1", state="done")
+    ask.finish()
+    (branch,) = ask.read("workspace.branches", key="ENG-1")
+    assert not ask.is_merged("dev/plans") and "ENG-2" in branch["waits_for"]
