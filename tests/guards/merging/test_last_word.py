@@ -192,7 +192,7 @@ def test_only_a_claim_in_the_same_turn_undoes_the_agents_own_move():
     expect(thrice, state="waiting", moves=(second, again))
     expect(step(landing, inputs.TakingBack(move(2, turn="next"))), state="passed", refused_at=at(1))
 
-    claim = replace(answered("done"), source=replace(SOURCE, step="s"))
+    claim = replace(answered("done"), source=replace(SOURCE, turn_key="s"))
     for state, owes in [("waiting", "SetState"), ("submitted", "SetState"), ("held", "")]:
         expect(
             step(replace(landing, state=state), claim), owes, state=state, moves=(), refused_at=None

@@ -100,7 +100,9 @@ def test_no_comment_counts_for_an_offer_that_may_have_come_later():
 @pytest.mark.certifies(1317)
 def test_words_that_may_have_followed_a_yes_end_it():
     """0.4.0 kept a yes after a `no` on the item, if the agent then claimed its work again."""
-    landing = with_flags(replace(AFTER_REQUEST, source=replace(CHAT, step="2")), approved_by="ada")
+    landing = with_flags(
+        replace(AFTER_REQUEST, source=replace(CHAT, turn_key="2")), approved_by="ada"
+    )
     expect(landing, approved_by="ada")
     for words in (remark(50, position=4), remark(50, position=4, thread=2)):
         expect(after_acts(landing, having(words)), approved_by="")

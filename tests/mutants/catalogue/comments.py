@@ -52,7 +52,7 @@ def a_claim_ends_a_stop(patch: Patches) -> None:
     """An agent merges the commit that a person has set back, by calling it finished again."""
     patch.set(Landing, "is_stopped", lambda row, automerge="": False)
     # The row also keeps it as a reason to ask.
-    patch.set(stops, "needing_consent", lambda row, why="": row)
+    patch.set(stops, "suspending_auto_merge", lambda row, why="": row)
     patch.set(fields, "HARMLESS", fields.HARMLESS | {"state"})  # and as words
 
 

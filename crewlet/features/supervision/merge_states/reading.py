@@ -20,7 +20,7 @@ from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import consent_of
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.transitions import needing_yes
+from crewlet.features.landing.checks.machine.transitions import requiring_approval
 from crewlet.features.landing.checks.people.holds import unwanted_goal
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.supervision.merge_states.outlook import outlook
@@ -120,7 +120,7 @@ async def _reading(
     if any(not goal.is_open for goal in await reads.ancestry(item.key)):
         eligibility = await reads.read(ELIGIBILITY, OfSeat(key=item.key, seat=landing.seat))
         if goal := unwanted_goal(eligibility):
-            landing = needing_yes(landing, sentences.goal_dropped(item.key, goal.key))
+            landing = requiring_approval(landing, sentences.goal_dropped(item.key, goal.key))
     found = outlook(landing, consent, reads.host.company().workspaces[landing.seat].merge)
     return StateReading(
         replace(found, automerge=consent.automerge),

@@ -235,7 +235,7 @@ class Play:
             self.ci = "running"
             self._give(inputs.Pushed(work(f"c{len(self.history)}"), (ITEM,)))
         if {"claim", "doing"} & {*words} or self.landing.state in ("pushed", "failed", "held"):
-            source = replace(SOURCE, step=turn, origin=replace(SOURCE.origin, turn_id=turn))
+            source = replace(SOURCE, turn_key=turn, origin=replace(SOURCE.origin, turn_id=turn))
             self._give(replace(answered("done" if "claim" in words else None), source=source))
             self._check(in_turn=True)
 

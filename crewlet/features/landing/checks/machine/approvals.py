@@ -17,8 +17,8 @@ from crewlet.features.landing.checks.machine.pull import Review
 from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.transitions import (
     after_acts,
-    needing_consent,
     submitted,
+    suspending_auto_merge,
     with_check,
     with_yes,
 )
@@ -98,7 +98,7 @@ def _with_objections(landing: Landing, approvals: Iterable[Review], seen: PullSn
     for review in () if landing.yes or landing.needs_person or landing.asked else approvals:
         if later := seen.consent.ending(_yes_of(review, landing)):
             word = "yes" if review.approves else "review"  # GitHub hides a dismissed verdict
-            return needing_consent(landing, sentences.yes_ended(review.by, later.by, word))
+            return suspending_auto_merge(landing, sentences.yes_ended(review.by, later.by, word))
     return landing
 
 

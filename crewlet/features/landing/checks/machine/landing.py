@@ -108,13 +108,13 @@ class HandledComment(Struct, frozen=True, array_like=True):
 class Move(Struct, frozen=True, omit_defaults=True):
     """A move of the item `key` back to `todo` or `doing`.
 
-    If the seat itself made it, `step` identifies that turn, as in `LastTurn`.
+    If the seat itself made it, `turn_key` identifies that turn, as in `LastTurn`.
     """
 
     key: str
     by: str
     at: datetime
-    step: str = ""
+    turn_key: str = field(default="", name="step")
     is_persons: bool = False
 
 
@@ -137,7 +137,7 @@ class LastTurn(Struct, frozen=True, kw_only=True):
     """The last turn that answered for the branch.
 
     - `conversation` names its item, conversation or task.
-    - `step` identifies the turn, and is the same in all its attempts.
+    - `turn_key` identifies the turn, and is the same in all its attempts.
     - `is_trusted`: no outsider's message woke it.
     - `posts`: its answer is posted in its conversation.
     - `sent_back` counts the failed checks that it was sent.
@@ -148,7 +148,7 @@ class LastTurn(Struct, frozen=True, kw_only=True):
 
     origin: Origin = Origin(turn_id="")
     conversation: str = ""
-    step: str = ""
+    turn_key: str = field(default="", name="step")
     began: datetime = NEVER
     is_trusted: bool = False
     posts: bool = False
@@ -389,7 +389,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_nodes_revert(self) -> bool:
         """Whether the work is a revert that the node has made, and no agent has answered for."""
-        return self.undo is not None and not self.source.step
+        return self.undo is not None and not self.source.turn_key
 
     @property
     def keys(self) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.transitions import needing_yes, offered
+from crewlet.features.landing.checks.machine.transitions import offered, requiring_approval
 
 
 def with_pass(landing: Landing) -> Landing:
@@ -49,7 +49,7 @@ def as_help(landing: Landing, *, has_guest: bool) -> Landing:
     key = source.origin.work_item.id
     origin = replace(source.origin, work_item=None)
     source = replace(source, origin=origin, is_trusted=source.is_trusted and not has_guest)
-    return replace(needing_yes(landing, sentences.asked_for(key)), source=source, helps=key)
+    return replace(requiring_approval(landing, sentences.asked_for(key)), source=source, helps=key)
 
 
 def stranded(landing: Landing, input: inputs.Stranded) -> Landing:

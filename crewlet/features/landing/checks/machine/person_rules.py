@@ -29,9 +29,9 @@ from crewlet.features.landing.checks.machine.transitions import (
     MAX_SHOWN,
     approved,
     held,
-    needing_consent,
     posted,
     submitted,
+    suspending_auto_merge,
     with_act,
     with_check,
     with_effects,
@@ -54,7 +54,7 @@ def decided(landing: Landing, input: Decided) -> Landing:
     if verdict.answer == "expired":
         _expect_offer(landing, input)
         return _declined(with_pass(landing), verdict)
-    landing = needing_consent(landing)  # once a person has decided, `auto` asks from then on
+    landing = suspending_auto_merge(landing)  # once a person has decided, `auto` asks from then on
     if verdict.answer == "yes":
         return _apply_yes(landing, input)
     return _apply_no(replace(landing, claim=""), verdict)

@@ -51,8 +51,8 @@ from crewlet.features.landing.checks.machine.transitions import (
     held,
     instructing_agent,
     merged,
-    needing_yes,
     on_item,
+    requiring_approval,
     submitted,
     with_act,
     with_check,
@@ -171,7 +171,7 @@ def _filed(landing: Landing, input: pull_inputs.Filed) -> Landing:
         return landing
     # Under `ask`, work outside an item gets a pull request without being called finished. If the
     # mode is later changed to `auto`, that work must still wait for a person.
-    return replace(needing_yes(landing, sentences.OPENED_EARLY), claim=landing.head)
+    return replace(requiring_approval(landing, sentences.OPENED_EARLY), claim=landing.head)
 
 
 def _opening(landing: Landing, input: pull_inputs.Opening) -> Landing:

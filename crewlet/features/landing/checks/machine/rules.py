@@ -53,10 +53,10 @@ from crewlet.features.landing.checks.machine.transitions import (
     held,
     instructing_agent,
     merged,
-    needing_yes,
     offered,
     posted,
     renewed,
+    requiring_approval,
     settled,
     unclaimed,
     with_check,
@@ -132,7 +132,7 @@ def _with_conversation(landing: Landing, conversation: str) -> Landing:
     )
     worked_in = tuple(dict.fromkeys(filter(None, (*earlier, conversation))))
     if len(worked_in) > MAX_CONVERSATIONS:
-        landing = needing_yes(landing, sentences.MANY_CONVERSATIONS)
+        landing = requiring_approval(landing, sentences.MANY_CONVERSATIONS)
     return replace(landing, worked_in=worked_in[-MAX_CONVERSATIONS:])
 
 
@@ -174,7 +174,7 @@ def _with_items(landing: Landing, items: Iterable[Item]) -> Landing:
 def _replayed(landing: Landing, input: inputs.Replayed) -> Landing:
     """Take over the rebased commit. It is the same change, so a claim and a yes stay."""
     _expect_head(landing, input.old)
-    landing = needing_yes(landing, input.needs_person)
+    landing = requiring_approval(landing, input.needs_person)
     landing = carried_over(
         landing, replace(landing, work=replace(input.work, check=None), starts=input.starts)
     )
@@ -209,7 +209,7 @@ def _answered(landing: Landing, input: inputs.Answered) -> Landing:
     # An earlier claim ends if the agent has been given new instructions since.
     earlier_claim = landing.claim if input.told_at <= landing.told_at else ""
     new = replace(
-        needing_yes(landing, input.needs_person),
+        requiring_approval(landing, input.needs_person),
         source=input.source,
         base=input.base,
         answer=input.answer,
@@ -382,7 +382,7 @@ def _withdrawn(landing: Landing, input: inputs.Withdrawn) -> Landing:
         return replace(landing, items=others)
     if others or not (landing.needs_claim or landing.made_for):
         # Later work will include these commits.
-        landing = needing_yes(landing, sentences.HAS_WITHDRAWN_WORK)
+        landing = requiring_approval(landing, sentences.HAS_WITHDRAWN_WORK)
     return withdrawn(landing)
 
 

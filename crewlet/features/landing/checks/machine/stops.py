@@ -13,8 +13,8 @@ from crewlet.features.landing.checks.machine.inputs import Answered, MovedBack, 
 from crewlet.features.landing.checks.machine.landing import ENDED, Hold, Landing, Move, SetState
 from crewlet.features.landing.checks.machine.transitions import (
     held,
-    needing_consent,
-    needing_yes,
+    requiring_approval,
+    suspending_auto_merge,
     with_act,
     with_check,
     with_effects,
@@ -30,7 +30,7 @@ def note_own_move(landing: Landing, input: TakingBack) -> Landing:
     """
     move = input.move
     for earlier in landing.moves:
-        if earlier.step != move.step:
+        if earlier.turn_key != move.turn_key:
             landing = apply_move_back(landing, MovedBack(earlier))
     return replace(landing, moves=(*(one for one in landing.moves if one.key != move.key), move))
 
@@ -39,7 +39,7 @@ def confirm_own_moves(landing: Landing, input: Answered) -> Landing:
     """Make the agent's own moves final, except those whose item the same turn has claimed again."""
     reclaimed_keys = {item.key for item in input.items if item.claim}
     for move in landing.moves:
-        if move.step != input.source.step or move.key not in reclaimed_keys:
+        if move.turn_key != input.source.turn_key or move.key not in reclaimed_keys:
             landing = apply_move_back(landing, MovedBack(move))
         elif landing.state in ("waiting", "submitted"):
             landing = with_effects(landing, SetState(move.key, "review"))
@@ -66,7 +66,7 @@ def apply_move_back(landing: Landing, input: MovedBack) -> Landing:
     )
     # A person's move is an objection that their `automerge` can end. After an agent's, only a yes
     # merges the work.
-    require_person = needing_consent if move.is_persons else needing_yes
+    require_person = suspending_auto_merge if move.is_persons else requiring_approval
     if landing.yes is not None:
         landing = replace(
             require_person(landing, sentences.moved_after_yes(move, landing.yes.by)), yes=None
@@ -74,7 +74,7 @@ def apply_move_back(landing: Landing, input: MovedBack) -> Landing:
     elif move.key in landing.claims:
         landing = require_person(landing, sentences.STOPPED)
     elif landing.has_pull and not move.is_persons:
-        landing = needing_yes(landing, sentences.STOPPED)
+        landing = requiring_approval(landing, sentences.STOPPED)
     items = tuple(replace(one, claim="") if one.key == move.key else one for one in landing.items)
     return _halt_merge(replace(landing, items=items), move)
 

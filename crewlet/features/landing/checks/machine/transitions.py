@@ -1,5 +1,7 @@
 """The small changes to a branch's `Landing`, from which the merge rules are built. No I/O.
 
+A `Landing` is the stored state of one branch on its way to a merge.
+
 Each function returns a changed copy of the `Landing`, and is named for the result:
 `held(landing, hold)` is the landing once it is held. Some add effects, which the node carries out
 after it has stored the landing.
@@ -85,13 +87,13 @@ def on_item(origin: Origin, key: str) -> Origin:
     )
 
 
-def with_check(landing: Landing, found: Finding) -> Landing:
-    return replace(landing, work=replace(landing.work, check=found))
+def with_check(landing: Landing, check_result: Finding) -> Landing:
+    return replace(landing, work=replace(landing.work, check=check_result))
 
 
-def with_verdict(landing: Landing, found: Finding) -> Landing:
+def with_verdict(landing: Landing, check_result: Finding) -> Landing:
     """Store the check's verdict, and have it recorded as an event."""
-    return with_effects(with_check(landing, found), Record(replace(found, output="")))
+    return with_effects(with_check(landing, check_result), Record(replace(check_result, output="")))
 
 
 def timestamped(landing: Landing, now: datetime) -> Landing:
@@ -118,13 +120,13 @@ def quoted(landing: Landing, now: datetime, read: Sequence[str] = ()) -> Landing
     return replace(landing, shown=dict([*shown.items()][-MAX_SHOWN:]))
 
 
-def needing_yes(landing: Landing, why: str) -> Landing:
-    """Make the branch need a person's yes, even with `automerge`. An earlier reason stays."""
+def requiring_approval(landing: Landing, why: str) -> Landing:
+    """Make the merge need a person's approval, even with `automerge`. An earlier reason stays."""
     return replace(landing, needs_person=landing.needs_person or why)
 
 
-def needing_consent(landing: Landing, why: str = "") -> Landing:
-    """Make `auto` ask a person about the branch, unless someone sets `automerge`."""
+def suspending_auto_merge(landing: Landing, why: str = "") -> Landing:
+    """Make `merge: auto` ask a person about this branch, unless someone sets `automerge`."""
     return replace(landing, asked=why or landing.asked or sentences.ASKED_BEFORE)
 
 
@@ -149,8 +151,8 @@ def refused_commits(landing: Landing, consent: Consent) -> tuple[str, ...]:
     The agent may have pushed again before the node reads that no.
     """
     passes = _passes(landing)
-    noes = (one for one in consent.acts if one.effect == "no")
-    before = ([commit for commit, at in passes if at <= no.at] for no in noes)
+    refusals = (one for one in consent.acts if one.effect == "no")
+    before = ([commit for commit, at in passes if at <= no.at] for no in refusals)
     meant = (commits[-1] for commits in before if commits)
     return tuple(dict.fromkeys((*landing.refused, *meant)))[-MAX_ACTS:]
 
@@ -161,14 +163,17 @@ def _passes(landing: Landing) -> tuple[tuple[str, datetime], ...]:
 
 
 def after_acts(landing: Landing, consent: Consent) -> Landing:
-    """Note a no to the passed commit, and end a yes that is not for all that people have done."""
+    """Record which commits people have refused, and drop an approval that no longer holds.
+
+    An approval ends if a person has objected since, or if the approver had not seen an objection.
+    """
     if landing.state in ENDED:
         return landing
     landing = replace(landing, refused=refused_commits(landing, consent))
     if (yes := landing.yes) is None or (act := consent.ending(yes)) is None:
         return landing
     why = sentences.yes_ended if is_later(act, yes) else sentences.yes_was_blind
-    return replace(needing_consent(landing, why(yes.by, act.by)), yes=None)
+    return replace(suspending_auto_merge(landing, why(yes.by, act.by)), yes=None)
 
 
 def with_words(landing: Landing, words: Sequence[Act]) -> Landing:
@@ -207,7 +212,7 @@ def with_consent(landing: Landing, consent: Consent) -> Landing:
     ):
         return new
     if landing.state == "waiting" and landing.check is not None:
-        new = with_check(new, _naming_words(new, landing.check.held_by(landing.offer)))
+        new = with_check(new, _with_objectors(new, landing.check.held_by(landing.offer)))
     return replace(new, outdated=(*landing.outdated, landing.request)[-MAX_OUTDATED:])
 
 
@@ -220,20 +225,22 @@ def renewed(landing: Landing) -> Landing:
 
 def _with_new_request(landing: Landing) -> Landing:
     request = run_id_of(
-        "approval", landing.id, landing.source.step, landing.head, str(landing.requests)
+        "approval", landing.id, landing.source.turn_key, landing.head, str(landing.requests)
     )
     # The approver of this request may have seen no earlier one.
-    whole = {one.id for one in landing.words or () if not one.is_cut}
-    shown = {id: at for id, at in landing.shown.items() if id in whole}
+    fully_quoted = {one.id for one in landing.words or () if not one.is_cut}
+    shown = {id: at for id, at in landing.shown.items() if id in fully_quoted}
     landing = replace(with_state(landing, "waiting"), shown=shown)
     return replace(
         landing, request=request, requests=landing.requests + 1, words=landing.words or ()
     )
 
 
-def _naming_words(landing: Landing, found: Finding) -> Finding:
+def _with_objectors(landing: Landing, check_result: Finding) -> Finding:
     """Put the sentence on who objects before the verdict's other obstacle."""
-    return found.held_by(f"{sentences.words_stand(landing.words or ())} {found.obstacle}".strip())
+    return check_result.held_by(
+        f"{sentences.words_stand(landing.words or ())} {check_result.obstacle}".strip()
+    )
 
 
 def instructing_agent(landing: Landing, tell: InstructAgent) -> Landing:
@@ -266,7 +273,10 @@ def with_yes(landing: Landing, yes: Act) -> Landing:
 
 
 def carried_over(old: Landing, new: Landing) -> Landing:
-    """Carry the claim, a yes and a no over to a head that the node made from the same change."""
+    """Keep the agent's claim, an approval and a refusal when the node itself changes the head.
+
+    The new head must hold the same change as the old one.
+    """
     yes = old.yes and replace(old.yes, commit=new.head)
     acts = (replace(one, commit=new.head) if one.commit == old.head else one for one in old.acts)
     new = replace(with_refusal(new) if old.is_refused else new, passed=old.passed, acts=(*acts,))
@@ -303,34 +313,38 @@ def held(landing: Landing, hold: Hold) -> Landing:
     )
 
 
-def offered(landing: Landing, found: Finding) -> Landing:
+def offered(landing: Landing, check_result: Finding) -> Landing:
     """Ask a person to merge. From now on, only a yes lands this branch."""
-    return needing_yes(_offered(landing, found), sentences.ASKED_BEFORE)
+    return requiring_approval(_offered(landing, check_result), sentences.ASKED_BEFORE)
 
 
-def _offered(landing: Landing, found: Finding) -> Landing:
+def _offered(landing: Landing, check_result: Finding) -> Landing:
     """Open a new request to merge, and move the claimed items to `review`."""
     landing = replace(
         _with_new_request(landing), yes=None, claim=landing.claim if landing.is_claimed else ""
     )
     if landing.opinion is not None:
-        found = found.held_by(f"{sentences.opinion_of(landing.opinion)} {found.obstacle}".strip())
-    landing = replace(landing, offer=found.obstacle)
+        check_result = check_result.held_by(
+            f"{sentences.opinion_of(landing.opinion)} {check_result.obstacle}".strip()
+        )
+    landing = replace(landing, offer=check_result.obstacle)
     reviews = (SetState(key, "review") for key in landing.claims)
-    return with_verdict(with_effects(landing, *reviews, Ask()), _naming_words(landing, found))
+    return with_verdict(
+        with_effects(landing, *reviews, Ask()), _with_objectors(landing, check_result)
+    )
 
 
 def asking(
-    landing: Landing, found: Finding, offer: AskPerson, *, has_doubt: bool = False
+    landing: Landing, check_result: Finding, offer: AskPerson, *, has_doubt: bool = False
 ) -> Landing:
     """Ask a person to merge, as reason.py has decided. A request that is already open is kept."""
     if landing.state == "waiting" and landing.check is not None:
-        landing = with_verdict(landing, found.held_by(landing.check.obstacle))
+        landing = with_verdict(landing, check_result.held_by(landing.check.obstacle))
     else:
-        landing = _offered(landing, found.held_by(offer.why))
+        landing = _offered(landing, check_result.held_by(offer.why))
     if has_doubt:
-        return needing_yes(landing, sentences.ASKED_BEFORE)
-    return needing_consent(landing) if offer.is_lasting else landing
+        return requiring_approval(landing, sentences.ASKED_BEFORE)
+    return suspending_auto_merge(landing) if offer.is_lasting else landing
 
 
 def approved(landing: Landing, reason: str = "", *, in_turn: bool) -> Landing:
@@ -353,20 +367,24 @@ def submitted(landing: Landing) -> Landing:
     return replace(landing, pull=pull, hold=Hold("forge", "its pull request"))
 
 
-def merged(landing: Landing, found: Finding, *, in_turn: bool) -> Landing:
+def merged(landing: Landing, check_result: Finding, *, in_turn: bool) -> Landing:
     """Record the merge, close the claimed items, and clear what applied only to this change."""
     # If a request has already shown people that the check passed, the post leaves that part out.
     shown = (
-        landing.check.outcome if landing.requests and landing.check and not found.skipped else ""
+        landing.check.outcome
+        if landing.requests and landing.check and not check_result.skipped
+        else ""
     )
     landing = replace(landing, pull=landing.pull and replace(landing.pull, state="merged"))
-    landing = with_verdict(replace(with_state(landing, "merged"), reason=landing.reason), found)
+    landing = with_verdict(
+        replace(with_state(landing, "merged"), reason=landing.reason), check_result
+    )
     if not in_turn:
         by = f"Approved by {landing.approved_by}." if landing.approved_by else ""
         if landing.automerge and landing.reason and not by:  # a merge by hand has no reason
             by = f"Approved in advance by {landing.automerge}, with automerge."
-        landing = posted(landing, with_work(by, found.text.removeprefix(shown).strip()))
-    starts = (*landing.starts, found.head)
+        landing = posted(landing, with_work(by, check_result.text.removeprefix(shown).strip()))
+    starts = (*landing.starts, check_result.head)
     landing = replace(landing, needs_person="", asked="", starts=starts, unmerged="", tasks=())
     landing = replace(
         landing, outdated=(), words=landing.words and (), unquoted=0, shown={}, refused=()

@@ -19,8 +19,8 @@ from crewlet.features.landing.checks.machine.landing import (
 from crewlet.features.landing.checks.machine.transitions import (
     MAX_ACTS,
     approved,
-    needing_yes,
     on_item,
+    requiring_approval,
     with_effects,
     with_new_work,
     with_state,
@@ -77,7 +77,8 @@ def _approve_or_ask(landing: Landing) -> Landing:
         text = f"{CHECK_FAILED}: the revert has a conflict with {landing.base}: {files}."
         found = Finding(verdict="failed", head=landing.head, text=text, reason="conflict")
         landing = replace(
-            with_state(needing_yes(landing, sentences.HAD_CONFLICT), "failed"), mender="person"
+            with_state(requiring_approval(landing, sentences.HAD_CONFLICT), "failed"),
+            mender="person",
         )
         return with_effects(with_verdict(landing, found), AskForHelp())
     # The command has shown no words on the revert's own item, so any that are there still count.

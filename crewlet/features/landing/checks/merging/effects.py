@@ -151,7 +151,7 @@ async def _record(host: Host, landing: Landing, found: Finding) -> None:
         reason=found.reason,
         text=found.text,
     )
-    id = derived_id(landing.id, landing.source.step, found.verdict, found.text)
+    id = derived_id(landing.id, landing.source.turn_key, found.verdict, found.text)
     trace = Trace.joined(origin.traceparent)
     await host.queue.record(
         Event.new(body.TYPE, id=id, at=landing.changed_at, trace=trace, body=body)

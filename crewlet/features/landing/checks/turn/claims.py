@@ -143,7 +143,7 @@ class ClaimGate(StateGate):
 
 
 def turn_key_of(log: ConversationLog) -> str:
-    """Return a key of the running turn, equal in all its attempts. Landings store it as `step`."""
+    """Return a key of the running turn, equal in all its attempts."""
     return f"{log.id}:{log.start}"
 
 

@@ -67,7 +67,7 @@ class AnswerReview:
         self._log = log
         self._note = CheckNote.of(log)
         self._turn_key = turn_key_of(log)
-        self._is_rerun = landing.source.step == self._turn_key
+        self._is_rerun = landing.source.turn_key == self._turn_key
         self._can_mend = can_mend(self._host.company(), turn.seat.handle)
         self._automerge = consent_at_start(self._host, turn).automerge
         self._merger = Merger(
@@ -166,7 +166,7 @@ class AnswerReview:
         source = LastTurn(
             origin=origin_of_request(turn, company, self._host.node_id, self._controller.fence),
             conversation=conversation_of(turn),
-            step=self._turn_key,
+            turn_key=self._turn_key,
             began=turn_start(log),
             is_trusted=log.state.insiders,
             posts=posts_answer(company, turn),

@@ -13,7 +13,7 @@ from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import ENDED, NEVER, Landing, Pass
 from crewlet.features.landing.checks.machine.snapshot import head_of
 from crewlet.features.landing.checks.machine.transitions import (
-    needing_consent,
+    suspending_auto_merge,
     with_act,
     with_check,
 )
@@ -64,7 +64,7 @@ def _with_acts(landing: Landing, fields: dict[str, Any]) -> Landing:
         landing = replace(landing, needs_person="", asked=landing.needs_person)
     if fields.get("yes_ended") or fields.get("said") or (fields.get("words") and not landing.items):
         # A chat's held landing must not expire.
-        landing = needing_consent(landing, fields.get("yes_ended", ""))
+        landing = suspending_auto_merge(landing, fields.get("yes_ended", ""))
     for name in filter(fields.get, ("go_ahead", "last_yes", "yes")):
         landing = with_act(landing, _yes(fields[name]))
     if at := fields.get("refused_at"):
@@ -131,7 +131,7 @@ def _has_no_turn_since_its_request(landing: Landing) -> bool:
     A request's id derives from the last turn that has answered, so it is computed again and
     compared.
     """
-    parts = (landing.id, landing.source.step, landing.head, str(landing.requests - 1))
+    parts = (landing.id, landing.source.turn_key, landing.head, str(landing.requests - 1))
     return landing.answered == run_id_of("approval", *parts)
 
 

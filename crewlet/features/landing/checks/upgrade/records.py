@@ -59,7 +59,7 @@ async def from_work(host: Host, item: Detail, work: Work, repo: str) -> Landing:
         mender="person",
     )
     origin = on_item(Origin(turn_id=landing.id), item.key)
-    source = LastTurn(origin=origin, conversation=origin.conversation_identity, step=landing.id)
+    source = LastTurn(origin=origin, conversation=origin.conversation_identity, turn_key=landing.id)
     return with_made_for(replace(landing, source=source))
 
 
@@ -142,7 +142,7 @@ async def _source_of_run(host: Host, run: Run) -> LastTurn:
     return LastTurn(
         origin=origin,
         conversation=origin.conversation_identity or log_of_event(origin.triggers[0]),
-        step=run.run_id,
+        turn_key=run.run_id,
         began=run.opened_at,
         is_trusted=saved is not None and saved.insiders,
         posts=host.company().posts_answers(run.handle),

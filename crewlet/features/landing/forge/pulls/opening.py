@@ -181,7 +181,7 @@ async def _file_item(visit: Visit) -> None:
         state="review",
         references=(landing.branch,),
     )
-    op_id = visit.tracker.op_id(landing.source.began, landing.id, landing.source.step)
+    op_id = visit.tracker.op_id(landing.source.began, landing.id, landing.source.turn_key)
     # Record the conversation that the item comes from, so that objections there still count.
     origin = next(
         one for one in roots_of(landing) if one.conversation == landing.source.conversation
