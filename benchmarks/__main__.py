@@ -18,6 +18,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "publish": "a durable publish to its acknowledgement, beside bare nats-py",
     "turns": "from a webhook to a settled turn: rate and latency, beside DBOS and Temporal",
     "slow_disk": "the same with 2 ms added to each sync, beside DBOS",
+    "lasting": "ten minutes of `request` at saturation: the rate, and what stays stored",
     "request": "`node.request` beside DBOS in its own process, and beside `send`",
     "steps": "durable steps a second, beside those of DBOS on PostgreSQL",
     "waits": "from a signal to its answer, and fan-outs, beside DBOS on PostgreSQL",
