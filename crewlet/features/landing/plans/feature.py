@@ -1,4 +1,7 @@
-"""What plans add to a node. The other modules load the tracker, and are imported on first use."""
+"""Adds plans to a node. With `--plan`, a person approves an agent's proposal before work begins.
+
+The other modules load the tracker, and are imported on first use.
+"""
 
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final, override
@@ -31,7 +34,7 @@ SYNC_EVERY_S: Final = 2.0
 """How often requests are compared with their plans while one waits."""
 
 IDLE_SYNC_EVERY_S: Final = 30.0
-"""The same while none waits. Only a change on another node needs that look."""
+"""The same while none waits. Only a change on another node needs this poll."""
 
 LINGER_S: Final = 0.2
 

@@ -22,7 +22,7 @@ async def current_request(
     """Return the id of the request to merge that an answer to the request `run_id` should go to.
 
     That is usually `run_id` itself. But a new objection replaces a request with one that quotes the
-    objection. A no to the old request then goes to the new one, and a yes to it raises Refused.
+    objection. Refusing the old request then refuses the new one. Approving it raises Refused.
     """
     landings = await LandingStore(host.store).open(handle)
     landing = next((one for one in landings if run_id in (one.request, *one.outdated)), None)
@@ -50,17 +50,18 @@ async def expect_shown(
     - A yes without a request is refused if someone other than its giver `by` has an objection that
       was never shown. The error counts as showing it, so the same yes succeeds the second time.
 
-    Neither counts if an objection cannot be quoted whole, unless `shown` is the `listing` of a
-    review that has all of them. If no review can show one whole, only its writer can say yes.
+    A yes is also refused if an objection is too long to quote, unless `shown` is the digest of a
+    review that has shown all objections whole. If the node no longer has an objection's whole text,
+    only its writer can say yes.
     """
     giver = person_named(controller.host.company(), by)
-    # `alone` locks the branch. `apply` gives an input to its state machine, and returns its state.
+    # `apply` gives an input to the branch's state machine, and returns the new state.
     async with controller.locked(landing) as apply:
         landing = await apply(None)  # no input: this reads the stored state
-        consent, words = await read_for_review(ReadCache(controller.host, exact=True), landing)
-        if why := sentences.not_kept(words, giver):
+        consent, objections = await read_for_review(ReadCache(controller.host, exact=True), landing)
+        if why := sentences.not_kept(objections, giver):
             raise Refused("not_so", why)
-        has_read_all = shown == listing_of(words)
+        has_read_all = shown == listing_of(objections)
         needed = {one.id for one in consent.words if not (has_read_all or one.by == giver)}
         unseen = needed - landing.shown.keys()
         now = controller.host.clock.now()

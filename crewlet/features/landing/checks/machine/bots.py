@@ -15,7 +15,7 @@ from crewlet.features.landing.checks.machine.transitions import posted, with_eff
 from crewlet.turns.contract.branch import listed
 
 MAX_SENT: Final = 100
-"""How many ids of reviews that the agent was sent a pull request remembers."""
+"""The most ids of forwarded reviews that are stored for one pull request."""
 TEXT_CHARS: Final = 12_000
 """The most characters of reviews that the agent is sent at once."""
 
@@ -43,8 +43,8 @@ def send_reviews_to_agent(landing: Landing, seen: PullSnapshot) -> Landing | Non
 
     Return None if there are none, no round is left, or a person has pushed the head.
 
-    The claim and a yes stay. So if the agent answers without a new commit, no person is asked
-    again.
+    The work still counts as finished, and an approval stays valid. So if the agent answers without
+    a new commit, no person is asked again.
     """
     pull = landing.pull
     assert pull is not None
@@ -86,7 +86,7 @@ def after_answer(landing: Landing) -> Landing:
 
 
 def doubt(landing: Landing, seen: PullSnapshot) -> str:
-    """Say why `auto` must ask, or return ''."""
+    """Say why the work needs approval even under `merge: auto`, or return ''."""
     if objecting := [one for one in seen.bots if one.objects]:
         return f"{_names(objecting)} requests changes, so a person decides."
     if reviews := unsent(landing, seen):

@@ -101,9 +101,9 @@ class Answered(Input, frozen=True, kw_only=True):
 
     `claim` says what becomes of the statement that the work is finished:
 
-    - `new`: the turn has made it, and has had no news since.
+    - `new`: the turn has made it, and no comment or change has reached the agent since.
     - `kept`: an earlier one, if any, stays.
-    - `lapsed`: the turn has taken it back, or has had news since.
+    - `lapsed`: the turn has taken it back, or a comment or change has reached the agent since.
     """
 
     source: LastTurn
@@ -144,7 +144,7 @@ class Passed(Input, frozen=True):
 
 
 class ActsRead(Input, frozen=True):
-    """The node has read what people did. It may end a yes, but changes no open request."""
+    """The node has read what people did. That may cancel an approval, but changes no request."""
 
     consent: Consent
 
@@ -156,7 +156,7 @@ class TakingBack(Input, frozen=True):
 
 
 class MovedBack(Input, frozen=True):
-    """A person or a colleague has moved an item back, or a turn of the seat that has ended."""
+    """An item was moved to an earlier state, by a person, a colleague or a finished turn."""
 
     move: Move
 
@@ -204,7 +204,7 @@ class RequestRefreshed(Input, frozen=True):
     `merge` is the seat's `workspace.merge`. If it is empty, an open request to merge stays, even
     if it is no longer needed.
     `shown_at` is set if the objections are being shown to a person who has tried to say yes.
-    `read` has the ids of the further acts that this person knows.
+    `read` has the ids of the objections that this person has read.
     """
 
     consent: Consent
@@ -223,7 +223,7 @@ class Decided(Input, frozen=True):
 
 
 class CommentHandled(Input, frozen=True):
-    """A command or courtesy in a comment has been judged.
+    """The node has acted on a comment that is a command, or a remark such as "thanks".
 
     `decided` has its verdict, if that is to be applied directly and not through a request.
     """
