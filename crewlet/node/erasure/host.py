@@ -7,6 +7,7 @@ from msgspec import Struct
 from actors.fleet.lease import Lease
 from crewlet.framework.erasure import Eraser
 from crewlet.node.erasure.indexer import Indexer
+from crewlet.node.erasure.pace import Pace
 from crewlet.node.tasks.host import TaskHost
 from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.statelog.service import StateLogService
@@ -25,6 +26,7 @@ class ErasureHost(Struct, frozen=True, kw_only=True):
     tasks: TaskHost
     record: EventStore
     indexer: Indexer
+    pace: Pace
     state_logs: StateLogService
     erasers: Callable[[], Sequence[Eraser]]
     sessions: Callable[[], Sequence[Lease]]

@@ -170,7 +170,9 @@ class Leader:
             for mailbox in (topics.inbox_of(handle), topics.reflect_of(handle)):
                 await broker.erase_mail(mailbox, partial(_has_mail, surveys, handle))
         await find_events(surveys)  # the erasers have announced the ends of tasks
-        await broker.erase_events(sorted({at for survey in surveys for at in survey.events}))
+        positions = sorted({at for survey in surveys for at in survey.events})
+        async for some in host.pace.batches(positions, len(positions)):
+            await broker.erase_events(some)
         # Wait for the running nodes, and for those that are off but have files.
         pending = tuple(sorted(nodes_with_files(host.sessions()).union(await host.alive())))
         for erasure, _ in group:

@@ -130,6 +130,7 @@ class Erasures:
         if blocker is None and len(out_of_order) < len(messages):
             if out_of_order:
                 work.postpone([one.id for one in out_of_order])
+            self.host.pace.note_turn()
             return None
         if blocker is not None:
             blocker.delays.add(handle)
@@ -242,7 +243,8 @@ class Erasures:
             erasure.pages = row.pages
             erasure.rewritten = set(erasure.scope.of("reader", "moved"))
         if row.stage == "waiting":
-            await self._erase_here(row, erasure.scope)
+            async with self.host.pace.step():
+                await self._erase_here(row, erasure.scope)
             return
         # The stage is `running`. A node stops its own work before it leads or takes over. It does
         # so in each round, because it may have restarted since the row listed it as quiet.

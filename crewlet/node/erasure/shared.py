@@ -8,7 +8,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime
 from functools import partial
-from itertools import batched
 from typing import Final
 
 from msgspec import structs
@@ -19,6 +18,7 @@ from crewlet.events.redaction import ERASED
 from crewlet.framework import unfinished
 from crewlet.framework.erasure import Eraser, TableIndex
 from crewlet.node import timer_rows
+from crewlet.node.erasure.pace import Pace
 from crewlet.node.erasure.survey import has_run
 from crewlet.node.tasks import rows as task_rows
 from crewlet.node.tasks.answers import Answers
@@ -59,7 +59,8 @@ class TaskEraser(Eraser):
     tables = (WORKED, task_rows.ROWS, timer_rows.ROWS, STEPS, inquiries.ROWS)
     indexes = (INQUIRIES,)
 
-    def __init__(self, host: TaskHost, answers: Answers) -> None:
+    def __init__(self, host: TaskHost, answers: Answers, pace: Pace) -> None:
+        self._pace = pace
         self._host = host
         self._answers = answers
         self._store = host.store
@@ -76,10 +77,10 @@ class TaskEraser(Eraser):
         return [row for row in rows if not scope.messages.isdisjoint(row.value.messages)]
 
     async def erase(self, scope: Scope) -> None:
-        await _for_each(self._end, scope.of("open"))
+        await _for_each(self._pace, self._end, scope.of("open"))
         for row in await self._inquiries(scope):
             await inquiries.ROWS.discard(self._store, row.key, row.revision)
-        await _for_each(self._erase_message, scope.of("message", "open"))
+        await _for_each(self._pace, self._erase_message, scope.of("message", "open"))
 
     async def erase_here(self, scope: Scope) -> None:
         self._answers.forget(scope.messages)
@@ -130,7 +131,8 @@ class TurnEraser(Eraser):
 
     tables = (RUNS, EARLY, NOTES, reflect_outbox.EVENTS, unfinished.TALLIES, unfinished.STARTS)
 
-    def __init__(self, host: TaskHost, outages: ProviderHealth) -> None:
+    def __init__(self, host: TaskHost, outages: ProviderHealth, pace: Pace) -> None:
+        self._pace = pace
         self._host = host
         self._outages = outages
         self._store = host.store
@@ -150,7 +152,9 @@ class TurnEraser(Eraser):
                 if (event := mentions_in(entry.value)) and scope.covers(event):
                     await reflect_outbox.EVENTS.discard(store, entry.key, entry.revision)
             await unfinished.UnfinishedStore(store).erase_turns(handle, scope.turns)
-        await _for_each(unfinished.UnfinishedStore(store).erase_start, scope.of("trace"))
+        await _for_each(
+            self._pace, unfinished.UnfinishedStore(store).erase_start, scope.of("trace")
+        )
         await self._erase_early_results(scope)
 
     async def _erase_early_results(self, scope: Scope) -> None:
@@ -181,8 +185,8 @@ def _without_root(row: LedgerRow | None) -> LedgerRow | None:
 
 
 async def _for_each(
-    erase: Callable[[str, str], Awaitable[None]], parts: Sequence[tuple[str, str]]
+    pace: Pace, erase: Callable[[str, str], Awaitable[None]], parts: Sequence[tuple[str, str]]
 ) -> None:
-    """Call `erase(handle, id)` for each pair, MAX_CONCURRENT_ERASES at a time."""
-    for batch in batched(parts, MAX_CONCURRENT_ERASES, strict=False):
+    """Call `erase(handle, id)` for each pair, up to MAX_CONCURRENT_ERASES at a time."""
+    async for batch in pace.batches(parts, MAX_CONCURRENT_ERASES):
         await asyncio.gather(*(erase(*part) for part in batch))

@@ -229,7 +229,8 @@ class Search:
         await self._catch_up(surveys, on_page)
         for survey in surveys:
             survey.add_runs(runs)
-            await self._follow(survey, with_rows=True)
+            async with host.pace.step():
+                await self._follow(survey, with_rows=True)
         scopes = [survey.scope for survey in surveys]
         for eraser in host.erasers():
             for scope, parts in zip(scopes, await eraser.find_together(scopes), strict=True):

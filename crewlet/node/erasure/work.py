@@ -5,7 +5,6 @@ delays them.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterable
-from functools import partial
 from typing import Any, Final
 
 from msgspec import Struct, structs
@@ -22,8 +21,8 @@ from crewlet.node.tasks import rows as task_rows
 from crewlet.storage.event_store.scope import Scope
 from crewlet.turns.attempt import STOPPED
 from crewlet.turns.context import event_of_log
-from crewlet.turns.durable.rows import STEPS, StepRow, for_each
-from crewlet.turns.ledger.store import TAKEN, WORKED, LedgerRow, ledger_key, message_of, resumed_key
+from crewlet.turns.durable.rows import STEPS, StepRow
+from crewlet.turns.ledger.store import TAKEN, WORKED, LedgerRow, ledger_key, message_of
 
 VENDOR_ID_PREFIX: Final = "message:"
 """The prefix of a ledger id that is a vendor's name for a message, and not an event's id."""
@@ -65,8 +64,7 @@ class WorkRows:
         """
         named = [(handle, id) for handle, id in scope.of("message") if is_named(id)]
         tasks = {ledger_key(*one) for one in named}
-        resumed = {ledger_key(handle, resumed_key(id)) for handle, id in named}
-        keys = self._ledger.keys_in(scope) | tasks | resumed
+        keys = self._ledger.keys_in(scope) | tasks
         found = await self._read_all(WORKED.name, keys, self._work_in_ledger)
 
         # If a task's ledger row names the conversation, its steps need not be read.
@@ -81,10 +79,9 @@ class WorkRows:
     async def _read_all(
         self, table: str, keys: Collection[str], read: Callable[[str], Awaitable[Work | None]]
     ) -> list[Work]:
-        await for_each(
-            partial(self._read_into_cache, table, read),
-            [key for key in sorted(keys) if self._cache.get((table, key)) is None],
-        )
+        for key in sorted(keys):
+            if self._cache.get((table, key)) is None:
+                await self._read_into_cache(table, read, key)
         return [work for key in sorted(keys) if (work := self._cache[table, key]) is not None]
 
     async def _read_into_cache(

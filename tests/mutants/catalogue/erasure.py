@@ -7,7 +7,7 @@ from crewlet.agents.conversation import copies
 from crewlet.broker.jetstream import following
 from crewlet.broker.server.blocks import Block
 from crewlet.features.artifacts.files import apply
-from crewlet.node.erasure import index
+from crewlet.node.erasure import index, pace
 from crewlet.node.erasure.service import Erasures
 from crewlet.node.erasure.work import WorkRows
 from crewlet.storage import sqlite
@@ -121,3 +121,13 @@ def pages_without_checksums(patch: Patches) -> None:
 def purged_attachments_stay_for_a_day(patch: Patches) -> None:
     """A backup after the purge of an item still has its attachments."""
     patch.set(apply, "_END_GRACE_SQL", "SELECT ?1, ?2")
+
+
+@TIER.fault(
+    "tests/node/erasure/test_pace.py::"
+    "test_a_busy_node_erases_one_task_at_a_time_and_pauses[True-1-0.7]",
+    lines=(4103,),
+)
+def an_erasure_never_gives_way(patch: Patches) -> None:
+    """Each write of another customer's turn waits behind 16 deletions."""
+    patch.set(pace, "BUSY_S", 0.0)

@@ -37,10 +37,10 @@ def test_another_conversation_passes_a_backlog_also_on_the_next_node(broker, cou
         await node.node.stop()
         node = await desk.start(WIDE, id="n2")
         await node.ask("seat.resume", handle="dev")
-        worked = min(count, 500)
-        await desk.until(lambda: len(desk.starts) >= worked + 3)
+        for worked in range(200, count + 1, 200):  # each wait has its own deadline
+            await desk.until(lambda worked=worked: len(desk.starts) >= worked + 3)
         assert desk.texts().index("second") <= 2 + 2
-        assert numbers(desk, "big")[:worked] == list(range(worked))
+        assert numbers(desk, "big") == list(range(count))
         assert {attempt for *_, attempt in desk.starts} == {1}
 
     play(test, broker, tmp_path)

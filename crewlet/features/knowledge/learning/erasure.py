@@ -91,7 +91,9 @@ def without(scope: Scope, lesson: Lesson) -> Lesson:
     A version that removes the lesson quotes its text. Such a version is kept
     without the erased text, because an earlier version would otherwise be active again.
     """
-    own = (one for one in lesson.versions if _is_own(scope, lesson, one))
+    own = [one for one in lesson.versions if _is_own(scope, lesson, one)]
+    if not own and lesson.proposal is None:  # the usual case, which each turn meets many times
+        return lesson
     texts = {one.text for one in own if _has_own_text(one)}
 
     def is_erased(one: Version) -> bool:
