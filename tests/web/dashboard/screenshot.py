@@ -16,7 +16,7 @@ def main() -> None:
         tab = Tab(browser, lumen.link(), **size)
         tab.context.set_default_timeout(90_000)
         main = tab.go("/work/ENG-1")
-        for text in ("Send back", "def vat(lines", "All tests pass."):
+        for text in ("Send back", "def vat(lines", "VAT is now rounded once"):
             main.get_by_text(text).first.wait_for()
         tab.scheme("light")
         tab.check()
