@@ -14,8 +14,8 @@ import structlog
 from actors.machines.retry_policy import Backoff
 from actors.ports import BrokerError, Unavailable
 
-FIRST_S: Final = 0.2
-LONGEST_S: Final = 5.0
+FIRST_BACKOFF_S: Final = 0.2
+LONGEST_BACKOFF_S: Final = 5.0
 
 
 log = structlog.get_logger(__name__)
@@ -44,7 +44,7 @@ async def retry_until_accepted[T](
 
     Return None after a permanent error, or once `wanted()` is false. `what` names the call in logs.
     """
-    waits = Backoff(FIRST_S, LONGEST_S).waits()
+    waits = Backoff(FIRST_BACKOFF_S, LONGEST_BACKOFF_S).waits()
     while wanted():
         try:
             return await call()

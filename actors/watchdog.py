@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from typing import Final, NoReturn
 
-STALLED: Final = 75
+STALLED_EXIT_CODE: Final = 75
 """The exit code, EX_TEMPFAIL: the process should be restarted."""
 
 POLL_S: Final = 1.0
@@ -23,7 +23,7 @@ def leave(lag_s: float) -> NoReturn:
     """Exit without flushing, closing or waiting: the blocking code may hold any lock."""
     text = f"crewlet: the event loop stood still for {lag_s:.1f} s, longer than its leases last\n"
     os.write(sys.__stderr__.fileno() if sys.__stderr__ else 2, text.encode())
-    os._exit(STALLED)
+    os._exit(STALLED_EXIT_CODE)
 
 
 class Watchdog:

@@ -42,5 +42,5 @@ def steps() -> Mapping[str, Callable[[], object]]:
         "an event made": maker(body),
         "an event stamped and encoded": lambda: encode(event.stamped("node")),
         "an event decoded": lambda: decode(body),
-        f"an event told to {LISTENERS} listeners": lambda: told._tell("topic", event),
+        f"an event told to {LISTENERS} listeners": lambda: told._notify_listeners("topic", event),
     }

@@ -20,11 +20,11 @@ from actors.admin.protocol import End, Failure
 from actors.admin.unix_socket import owner_of, socket_candidates
 from actors.syscalls import can_poll
 
-CONNECT_S: Final = 5.0
+CONNECT_TIMEOUT_S: Final = 5.0
 SILENCE_S: Final = 60.0
 """How long a call that is not endless waits for data. Longer than any deadline on the node."""
 
-LOOK_S: Final = 1.0
+PROCESS_CHECK_S: Final = 1.0
 """After this much silence, the client checks whether the node's process is stopped."""
 
 _DIED: Final = "the node died before its answer was complete"
@@ -137,7 +137,7 @@ class AdminClient:
         for path in self._paths():
             connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
             try:
-                connection.settimeout(CONNECT_S)
+                connection.settimeout(CONNECT_TIMEOUT_S)
                 connection.connect(os.fspath(path))
                 self._check_server(connection, path)
             except FileNotFoundError, ConnectionRefusedError, NotADirectoryError:
@@ -171,7 +171,7 @@ def _send(connection: socket.socket, request: bytes, deadline: float) -> None:
             rest = rest[connection.send(rest) :]
             silent_s = 0.0
         except TimeoutError:
-            silent_s += LOOK_S
+            silent_s += PROCESS_CHECK_S
             _check_silence(connection, silent_s, SILENCE_S)
 
 
@@ -239,7 +239,7 @@ def _lines(
     silent_s = 0.0
     while True:
         ready = poll.poll(_next_wait_s(connection, deadline) * 1000)
-        silent_s = 0.0 if ready else silent_s + LOOK_S
+        silent_s = 0.0 if ready else silent_s + PROCESS_CHECK_S
         if not ready:
             _check_silence(connection, silent_s, wait_s)
             continue
@@ -268,7 +268,7 @@ def _next_wait_s(connection: socket.socket, deadline: float) -> float:
     if left_s <= 0:
         pid = peer.pid_of(connection)
         raise NoAnswer(f"its process {pid} did not answer in time: the command may have run")
-    return min(LOOK_S, left_s)
+    return min(PROCESS_CHECK_S, left_s)
 
 
 def _check_silence(connection: socket.socket, silent_s: float, wait_s: float | None) -> None:

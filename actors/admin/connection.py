@@ -37,10 +37,10 @@ from actors.admin.protocol import (
 from actors.forks import drop_at_fork
 from actors.protocol_version import PROTOCOL
 
-REQUEST_S: Final = 30.0
+FIRST_REQUEST_TIMEOUT_S: Final = 30.0
 """How long a client may take to send its first request."""
 
-FAREWELL_S: Final = 1.0
+LAST_LINE_TIMEOUT_S: Final = 1.0
 """How long the endpoint tries to send the last line to a client that is not reading."""
 
 BATCH_BYTES: Final = 64 * 1024
@@ -184,10 +184,12 @@ class Connection:
 
     async def _first_request(self) -> Request:
         try:
-            async with asyncio.timeout(REQUEST_S):
+            async with asyncio.timeout(FIRST_REQUEST_TIMEOUT_S):
                 request = await self._request()
         except TimeoutError:
-            raise Refused("no_request", f"no request within {REQUEST_S:.0f} s", exit=2) from None
+            raise Refused(
+                "no_request", f"no request within {FIRST_REQUEST_TIMEOUT_S:.0f} s", exit=2
+            ) from None
         if request.protocol != PROTOCOL:
             failure = refusal_of_client(request.protocol)
             raise Refused(failure.code, failure.message, failure.exit)
@@ -324,7 +326,7 @@ class Connection:
             if self._writer.is_closing() or not self._writer.transport.get_write_buffer_size():
                 self._writer.close()
                 return
-            async with asyncio.timeout(FAREWELL_S):
+            async with asyncio.timeout(LAST_LINE_TIMEOUT_S):
                 await self._writer.drain()
                 self._writer.close()
                 await self._writer.wait_closed()

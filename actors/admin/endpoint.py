@@ -22,7 +22,7 @@ Calls that may wait for long must leave an eighth of the connections free, so th
 out an operator's commands.
 """
 
-FINISH_S: Final = 2.0
+STOP_WAIT_S: Final = 2.0
 """How long `stop` waits for verbs that end by themselves."""
 
 
@@ -65,7 +65,7 @@ class Endpoint:
     async def stop(self) -> None:
         """Close all connections. A second call does nothing.
 
-        A verb that follows a stream, and so never ends, is cut at once. Others get FINISH_S."""
+        A verb that follows a stream, and so never ends, is cut at once. Others get STOP_WAIT_S."""
         server = self._server
         self._server = None
         if server is None:
@@ -75,12 +75,12 @@ class Endpoint:
         for connection in self._running.values():
             connection.end_followers()
         if self._running:
-            await asyncio.wait(tuple(self._running), timeout=FINISH_S)
+            await asyncio.wait(tuple(self._running), timeout=STOP_WAIT_S)
         for connection in self._running.values():
             connection.end_late()
         if self._running:
             # A verb that ignores cancellation is abandoned, so that the node can exit.
-            await asyncio.wait(tuple(self._running), timeout=FINISH_S)
+            await asyncio.wait(tuple(self._running), timeout=STOP_WAIT_S)
 
     def _remove(self) -> None:
         """Delete the socket's file, unless another endpoint has replaced it."""

@@ -19,7 +19,7 @@ from queue import Empty, SimpleQueue
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from actors.admin.client import LOOK_S, AdminClient, NoAnswer, checked_rows, silence
+from actors.admin.client import PROCESS_CHECK_S, AdminClient, NoAnswer, checked_rows, silence
 from actors.admin.shared import OpenCall, SharedConnection
 
 
@@ -146,7 +146,7 @@ class _InThreads:
         """
         poll = select.poll()
         poll.register(shared.fd, event)
-        if poll.poll(min(LOOK_S, left_s) * 1000):
+        if poll.poll(min(PROCESS_CHECK_S, left_s) * 1000):
             return True
         if reason := silence(shared.node_pid, 0.0, None):
             with self._lock:

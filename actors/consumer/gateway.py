@@ -207,8 +207,8 @@ class Gateway(Actor):
         self._reclaimer = Reclaimer(broker)
         self._attached = Attachments()
         self._in_flight: dict[tuple[Mailbox, str], InFlightDelivery] = {}
-        self._settling: dict[int, PendingSettlement] = {}
-        self._clearing: dict[Address, PendingCleanup] = {}
+        self._settlements: dict[int, PendingSettlement] = {}
+        self._cleanups: dict[Address, PendingCleanup] = {}
         self._flushers: list[Address] = []
         self._last_id = 0
         self._ends: dict[Kind, End] = {
@@ -318,7 +318,7 @@ class Gateway(Actor):
             self._drop(entry)
             if entry.answered.is_set():
                 self._abandon(entry)
-        for settling in [s for s in self._settling.values() if s.owner == owner]:
+        for settling in [s for s in self._settlements.values() if s.owner == owner]:
             self.cancel(EffectTag("settle", settling))
         for held in [h for h in self._in_flight.values() if h.owner == owner]:
             del self._in_flight[key_of(held.delivery)]
@@ -342,24 +342,24 @@ class Gateway(Actor):
         stale = [a for a in self._attached.of(owner) if is_stale(a, request.incarnation)]
         for entry in stale:
             entry.owner_gone = True
-        settling = tuple(s for s in self._settling.values() if s.owner == owner)
-        clearing = PendingCleanup(
+        settlements = tuple(s for s in self._settlements.values() if s.owner == owner)
+        cleanup = PendingCleanup(
             asker=sender,
             owner=owner,
             incarnation=request.incarnation,
             stale=tuple(stale),
-            settling=settling,
-            earlier=self._clearing.get(owner),
+            settling=settlements,
+            earlier=self._cleanups.get(owner),
         )
-        self._clearing[owner] = clearing
-        self._work("end", clearing, self._end(clearing))
+        self._cleanups[owner] = cleanup
+        self._work("end", cleanup, self._end(cleanup))
 
-    async def _end(self, clearing: PendingCleanup) -> None:
+    async def _end(self, cleanup: PendingCleanup) -> None:
         """Wait for the pending calls of earlier incarnations, so that none of them reaches the
         broker after the new incarnation has started."""
-        if clearing.earlier is not None:
-            await clearing.earlier.done.wait()
-        for entry in clearing.stale:
+        if cleanup.earlier is not None:
+            await cleanup.earlier.done.wait()
+        for entry in cleanup.stale:
             await entry.answered.wait()
             if entry.attachment is not None and not entry.releasing:
                 entry.releasing = True
@@ -367,32 +367,32 @@ class Gateway(Actor):
                     partial(self._broker.release, entry.attachment), "release"
                 )
             await entry.idle.wait()
-        for settling in clearing.settling:
+        for settling in cleanup.settling:
             await settling.finished.wait()
 
-    def _on_calls_ended(self, clearing: PendingCleanup, ended: EffectEnded) -> None:
+    def _on_calls_ended(self, cleanup: PendingCleanup, ended: EffectEnded) -> None:
         """Requeue the deliveries that have no verdict, in the order of their arrival."""
-        for entry in clearing.stale:
+        for entry in cleanup.stale:
             self._drop(entry)
-        owner = clearing.owner
-        incarnation = clearing.incarnation
+        owner = cleanup.owner
+        incarnation = cleanup.incarnation
         unsettled = (
             h for h in self._in_flight.values() if h.owner == owner and h.incarnation < incarnation
         )
-        clearing.held.extend(unsettled)
+        cleanup.held.extend(unsettled)
         verdicts = [
-            (h.delivery, requeue_or_dead_letter(h.delivery, STARTED_AGAIN)) for h in clearing.held
+            (h.delivery, requeue_or_dead_letter(h.delivery, STARTED_AGAIN)) for h in cleanup.held
         ]
         settle = retry_until_accepted(partial(self._broker.settle, verdicts), "settle")
-        self._work("clear", clearing, settle)
+        self._work("clear", cleanup, settle)
 
-    def _on_cleared(self, clearing: PendingCleanup, ended: EffectEnded) -> None:
-        for held in clearing.held:
+    def _on_cleared(self, cleanup: PendingCleanup, ended: EffectEnded) -> None:
+        for held in cleanup.held:
             self._in_flight.pop(key_of(held.delivery), None)
-        if self._clearing.get(clearing.owner) is clearing:
-            del self._clearing[clearing.owner]
-        clearing.done.set()
-        self.tell(clearing.asker, IncarnationCleared(clearing.incarnation, clearing.owner))
+        if self._cleanups.get(cleanup.owner) is cleanup:
+            del self._cleanups[cleanup.owner]
+        cleanup.done.set()
+        self.tell(cleanup.asker, IncarnationCleared(cleanup.incarnation, cleanup.owner))
 
     # -- fetch ------------------------------------------------------------------------
 
@@ -457,13 +457,13 @@ class Gateway(Actor):
     def _settle(self, owner: Address, request: SettleBox) -> None:
         if not request.confirm and self._send_unconfirmed(request):
             return
-        settling = PendingSettlement(owner, request)
-        self._settling[id(settling)] = settling
+        settlement = PendingSettlement(owner, request)
+        self._settlements[id(settlement)] = settlement
         lease_valid = settle_guard(request.lease, self.clock.monotonic)
         settle = retry_until_accepted(
             partial(self._broker.settle, request.verdicts), "settle", lease_valid
         )
-        self._work("settle", settling, settle)
+        self._work("settle", settlement, settle)
 
     def _send_unconfirmed(self, request: SettleBox) -> bool:
         """Try the fast path for verdicts that need no confirmation: no task and no wait."""
@@ -487,14 +487,14 @@ class Gateway(Actor):
         for delivery, _verdict in request.verdicts:
             self._in_flight.pop(key_of(delivery), None)
 
-    def _on_settled(self, settling: PendingSettlement, ended: EffectEnded) -> None:
-        request = settling.request
-        del self._settling[id(settling)]
-        settling.finished.set()
+    def _on_settled(self, settlement: PendingSettlement, ended: EffectEnded) -> None:
+        request = settlement.request
+        del self._settlements[id(settlement)]
+        settlement.finished.set()
         self._forget_in_flight(request)
         self._tell_flushers()
         if request.confirm:
-            self.tell(settling.owner, BoxSettled(request.box, request.incarnation))
+            self.tell(settlement.owner, BoxSettled(request.box, request.incarnation))
 
     @handles(Flush)
     def on_flush(self, _: Flush, sender: Address) -> None:
@@ -503,7 +503,7 @@ class Gateway(Actor):
         self._tell_flushers()
 
     def _tell_flushers(self) -> None:
-        if not self._settling:
+        if not self._settlements:
             for asker in self._flushers:
                 self.tell(asker, Flushed())
             self._flushers.clear()
@@ -532,12 +532,12 @@ class Gateway(Actor):
         if ended.error is not None:
             self._sweep_in(entry.attachment_id, SWEEP_AGAIN_S)
             return
-        found: Sequence[Delivery] = ended.value  # type: ignore[assignment]
-        if found:
+        orphans: Sequence[Delivery] = ended.value  # type: ignore[assignment]
+        if orphans:
             log.warning(
-                "orphaned_deliveries_found", mailbox=str(entry.request.mailbox), of=len(found)
+                "orphaned_deliveries_found", mailbox=str(entry.request.mailbox), of=len(orphans)
             )
-            dead = [(delivery, Dead(reason=PROCESS_DIED)) for delivery in found]
+            dead = [(delivery, Dead(reason=PROCESS_DIED)) for delivery in orphans]
             self._settle(entry.owner, SettleBox(entry.request.box, 0, dead, confirm=False))
 
     # -- effects ----------------------------------------------------------------------

@@ -1,6 +1,6 @@
 """Reads the next messages of a leased mailbox from the broker's log, whose replicas may be stale.
 
-The broker "announces" the position of a mailbox's newest message, so an idle owner need not poll.
+The broker announces the position of a mailbox's newest message, so an idle owner need not poll.
 `actors.machines.backlogs` explains skipped conversations.
 """
 
@@ -32,7 +32,7 @@ MAX_FETCH_BYTES: Final = 64 * 1024 * 1024
 SKIP_PAGE: Final = 100
 """Messages that one read asks for while conversations are skipped, because it may keep none."""
 
-READ_S: Final = (2.0, 30.0)
+READ_TIMEOUTS_S: Final = (2.0, 30.0)
 """Deadline of a read: the first, and the longest after doubling with each failure. A request lost
 with a leader is repeated soon, and a slow link still gets the time for 8 MiB."""
 
@@ -299,5 +299,5 @@ class LeasedReader:
         return None
 
     async def _page(self, after: int, most: int, *, leader: bool) -> Sequence[StoredMessage]:
-        wait_s = backoff_s(self._failures + 1, Backoff(*READ_S))
+        wait_s = backoff_s(self._failures + 1, Backoff(*READ_TIMEOUTS_S))
         return await self._broker.read(self.mailbox, after, most, leader=leader, wait_s=wait_s)

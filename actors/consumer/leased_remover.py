@@ -35,7 +35,7 @@ MOST_PURGE_ROUNDS: Final = 5
 """A client purges about PURGES_A_ROUND busy inboxes in REMOVE_EVERY_S, but each one at least in
 every so many of those rounds. Other nodes count its settled messages as waiting until then."""
 
-FLUSH_S: Final = 3.0
+FLUSH_TIMEOUT_S: Final = 3.0
 """Longest wait of a release for the removal of settled messages, which goes on afterwards."""
 
 log = structlog.get_logger(__name__)
@@ -91,10 +91,10 @@ class Remover:
             self._task = None
 
     async def flush(self) -> None:
-        """Wait until the settled messages are deleted, but no longer than `FLUSH_S`."""
+        """Wait until the settled messages are deleted, but no longer than `FLUSH_TIMEOUT_S`."""
         if self._task is not None and self._broker.connected:
             self.hurry()
-            await asyncio.wait({self._task}, timeout=FLUSH_S)
+            await asyncio.wait({self._task}, timeout=FLUSH_TIMEOUT_S)
 
     def start(self) -> None:
         if self._task is None and self._owner.order.settled:

@@ -19,7 +19,7 @@ from actors.machines.placement import Board, Member, Moves, Place, decide, why_n
 STAND_BACK_S_A_SEAT: Final = 0.02
 """Extra wait for each free seat: nodes need time to acquire their share of a thousand seats."""
 
-LEFT_S: Final = 0.5
+RECHECK_S: Final = 0.5
 """How soon a seat that was left to another node is checked again.
 
 The nodes' shares change as they acquire seats, so two nodes may each have left a seat to the other.
@@ -81,7 +81,7 @@ class PlacementView:
             if not has_waited:
                 has_live_successor = row is not None and self._view.is_live(row.preferred, now)
                 again_at = (
-                    reserved_until if has_live_successor else min(reserved_until, now + LEFT_S)
+                    reserved_until if has_live_successor else min(reserved_until, now + RECHECK_S)
                 )
                 self.changes_at = min(self.changes_at, again_at)
         return Place(
@@ -117,37 +117,37 @@ class PlacementView:
 
         That happens if the reply to the write that acquired a seat was lost.
         """
-        mine = self._spec.node
+        own_node = self._spec.node
         view = self._view
         return [
             handle
             for placeable in placeables
             if (handle := placeable.handle) not in working
             and view.standing(lease_resource(handle), now) is LeaseStatus.HELD
-            and view.holder(lease_resource(handle), now) == mine
+            and view.holder(lease_resource(handle), now) == own_node
         ]
 
     def moved(
-        self, wanted: MoveSeat, working: Collection[str], letting_go: Collection[str], now: float
+        self, request: MoveSeat, working: Collection[str], letting_go: Collection[str], now: float
     ) -> Moved:
         """Decide whether an operator's request to move a seat can be carried out.
 
         `letting_go` are the seats that are being released. Such a seat may still be sent to any
         node, even back to this one.
         """
-        handle = wanted.handle
-        mine = self._spec.node
+        handle = request.handle
+        own_node = self._spec.node
         stays = handle in working and handle not in letting_go
-        if wanted.to == mine == self._view.holder(lease_resource(handle), now) and stays:
-            return Moved(f"{handle} is worked on {mine} already", already=True)
-        return Moved(self._refused(wanted, working, now))
+        if request.to == own_node == self._view.holder(lease_resource(handle), now) and stays:
+            return Moved(f"{handle} is worked on {own_node} already", already=True)
+        return Moved(self._refused(request, working, now))
 
     def _refused(self, wanted: MoveSeat, working: Collection[str], now: float) -> str:
         """Return why the seat cannot be moved to that node, or '' if it can."""
         view = self._view
-        mine = self._spec.node
+        own_node = self._spec.node
         holder = view.holder(lease_resource(wanted.handle), now)
-        if holder != mine:
+        if holder != own_node:
             return f"{wanted.handle} is not worked here, but on {holder or 'no node'}"
         if wanted.handle not in working:
             return f"{wanted.handle} is not worked here yet: try again in a moment"

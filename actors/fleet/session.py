@@ -100,8 +100,8 @@ class SessionKeeper(Actor):
         self._leaver: Address | None = None  # the sender of LeaveSession, until it has its reply
 
     @handles(BeginSession)
-    def on_begin(self, wanted: BeginSession, sender: Address) -> None:
-        self._listeners = wanted.listeners
+    def on_begin(self, request: BeginSession, sender: Address) -> None:
+        self._listeners = request.listeners
         self._step(machine.Begin(self._about))
 
     @handles(NodeInfo)

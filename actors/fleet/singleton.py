@@ -23,7 +23,7 @@ from actors.messages import (
 from actors.retry import level_of
 from actors.system import Actor, Address, EffectEnded, handles
 
-AGAIN_S: Final = 5.0
+RESTART_PAUSE_S: Final = 5.0
 """Pause before a singleton that returned or raised is started again."""
 
 log = structlog.get_logger(__name__)
@@ -61,11 +61,11 @@ class SingletonActor(Actor):
         if self._desired.drainer is not None:
             self._report()
         elif self._desired.lease is not None:
-            self.timer("again", AGAIN_S, _RestartDue())
+            self.timer("again", RESTART_PAUSE_S, _RestartDue())
 
     @handles(StartConsumer)
-    def on_establish(self, wanted: StartConsumer, sender: Address) -> None:
-        self._desired.lease = wanted.lease
+    def on_establish(self, request: StartConsumer, sender: Address) -> None:
+        self._desired.lease = request.lease
         self.tell(sender, ConsumerStarted(self._desired.spec.name))
         self._begin()
 
@@ -88,7 +88,7 @@ class SingletonActor(Actor):
         if ended.error is not None:
             level, error = level_of(ended.error, logging.ERROR), repr(ended.error)[:200]
             log.log(level, "singleton_failed", name=self._desired.spec.name, error=error)
-        self.timer("again", AGAIN_S, _RestartDue())
+        self.timer("again", RESTART_PAUSE_S, _RestartDue())
 
     @handles(DrainConsumer, urgent=True)
     def on_drain(self, _: DrainConsumer, sender: Address) -> None:

@@ -12,7 +12,7 @@ IDLE_WAIT_S: Final = 3600.0
 """Longest wait of an idle fetch. It can be long: a hold recalls the fetch, and the broker client
 keeps it alive through outages."""
 
-SUSPECT: Final = 3
+SUSPECT_AFTER_DELIVERIES: Final = 3
 """A message with more deliveries than this is suspected of crashing the process.
 
 If an attachment begins with such a message, messages run one at a time until one is not suspect. A
@@ -52,7 +52,7 @@ class BatchCollector:
         self._messages: list[ReceivedMessage] = []
         self._cap = 1
         self._deadline = 0.0
-        self._probing = True  # pull one message at a time; see SUSPECT
+        self._probing = True  # pull one message at a time; see SUSPECT_AFTER_DELIVERIES
         self._asked = 1
         self._full = False  # the batch's first pull got as many as it asked for
 
@@ -89,7 +89,9 @@ class BatchCollector:
         self._probing = False
         full = self._full
         self._full = False
-        if probing and any((message.delivery.count or 1) > SUSPECT for message in self._messages):
+        if probing and any(
+            (message.delivery.count or 1) > SUSPECT_AFTER_DELIVERIES for message in self._messages
+        ):
             self._probing = True
             return None
         room = self._cap - len(self._messages)

@@ -199,35 +199,35 @@ class Handoff:
 
     # -- acquiring ------------------------------------------------------------------------
 
-    def _take(self, given: Take) -> None:
+    def _take(self, signal: Take) -> None:
         self.state = State.CLAIMING
         self.was_held = False
         self.beats = 0
-        self._do(WriteClaim(given.row))
+        self._do(WriteClaim(signal.row))
 
-    def _give_up_claim(self, given: GiveUp) -> None:
+    def _give_up_claim(self, signal: GiveUp) -> None:
         """Remember to release the seat once the claim is answered. An operator's order wins."""
-        if self._given_up is None or given.ordered:
-            self._given_up = given
+        if self._given_up is None or signal.ordered:
+            self._given_up = signal
 
-    def _claimed(self, given: Claimed) -> None:
-        self.row = given.row
+    def _claimed(self, signal: Claimed) -> None:
+        self.row = signal.row
         if self._given_up is not None:
             self._give_up(self._given_up)
             return
         self.state = State.ESTABLISHING
-        self._do(Establish(given.row))
+        self._do(Establish(signal.row))
 
     def _not_claimed(self, _: NotClaimed) -> None:
         self._forget(LOST_CLAIM, voluntary=False)
 
-    def _claimed_too_late(self, given: Claimed) -> None:
+    def _claimed_too_late(self, signal: Claimed) -> None:
         """The session ended during the claim, so the written row is already void."""
         self._forget(self.reason, voluntary=False)
 
-    def _fence_claim(self, given: Fence) -> None:
+    def _fence_claim(self, signal: Fence) -> None:
         self.state = State.FENCING
-        self.reason = given.reason
+        self.reason = signal.reason
 
     def _established(self, _: Established) -> None:
         self.state = State.HELD
@@ -241,17 +241,17 @@ class Handoff:
 
     # -- voluntary release ----------------------------------------------------------------
 
-    def _give_up(self, given: GiveUp) -> None:
+    def _give_up(self, signal: GiveUp) -> None:
         self.state = State.LEAVING
-        self.reason = given.reason
-        self._to = given.to
-        self._ordered = given.ordered
+        self.reason = signal.reason
+        self._to = signal.to
+        self._ordered = signal.ordered
         self._do(Drain())
 
-    def _redirect(self, given: GiveUp) -> None:
+    def _redirect(self, signal: GiveUp) -> None:
         """Let an operator change the next owner until the release is written."""
-        if given.ordered:
-            self._to = given.to
+        if signal.ordered:
+            self._to = signal.to
             self._ordered = True
 
     def _empty(self, _: Empty) -> None:
@@ -280,22 +280,22 @@ class Handoff:
         """Keep the seat idle, and retry the write at the next `Beat` or `GiveUp`."""
         self._writing = False
 
-    def _release_again(self, given: Beat | GiveUp) -> None:
-        if isinstance(given, GiveUp):
-            self._redirect(given)
+    def _release_again(self, signal: Beat | GiveUp) -> None:
+        if isinstance(signal, GiveUp):
+            self._redirect(signal)
         if not self._writing:
             self._write_release()
 
     # -- fencing --------------------------------------------------------------------------
 
-    def _fence(self, given: Fence) -> None:
+    def _fence(self, signal: Fence) -> None:
         self.state = State.FENCING
-        self.reason = given.reason
+        self.reason = signal.reason
         self._do(Forsake())
 
-    def _fence_released(self, given: Fence) -> None:
+    def _fence_released(self, signal: Fence) -> None:
         """Forget the seat: only its row is left, and that row's session has ended."""
-        self._forget(given.reason, voluntary=True)
+        self._forget(signal.reason, voluntary=True)
 
     def _forsaken(self, _: Forsaken) -> None:
         self._forget(self.reason, voluntary=False)

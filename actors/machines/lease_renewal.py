@@ -1,8 +1,8 @@
 """State machine for a node's session: acquire, renew, expire, acquire again.
 
 A session is the node's own lease: one row in the store, which the node rewrites regularly. The node
-holds its seats only while the session is valid. An "era" begins each time the store goes back in
-time, that is, loses writes that it had confirmed.
+holds its seats only while the session is valid. If the store loses writes that it had confirmed, as
+after a restore, its revisions begin a new era.
 
 Validity counts from the time at which the last applied renewal was sent, however late its reply
 arrives. Reading the row extends nothing. A session that has ended stays ended.
@@ -352,9 +352,9 @@ class SessionMachine:
                 self.state = State.OUT
                 self._read_row()
         if self.state is not State.LEFT:
-            self._do(Wake(self._due()))
+            self._do(Wake(self._next_deadline()))
 
-    def _due(self) -> float:
+    def _next_deadline(self) -> float:
         """Return the next time at which something must be done without an input."""
         times = [] if self._busy else [self._next]
         if self.state is State.HELD:

@@ -11,29 +11,29 @@ from typing import Final
 from actors.machines.placement import GiveUp
 
 # The first, the smallest and the largest size of an `AdaptiveLimit`.
-FIRST: Final = 4.0
+FIRST_LIMIT: Final = 4.0
 
-LEAST: Final = 2.0
+MIN_LIMIT: Final = 2.0
 
-MOST: Final = 64.0
+MAX_LIMIT: Final = 64.0
 
-AGE: Final = 1.0002
+BEST_TIME_GROWTH: Final = 1.0002
 """Factor by which the best time grows with each sample. An old best time fades after thousands of
 samples, but a queue that builds up within a thousand still counts as slow."""
 
-QUICK_S: Final = 0.01
+QUICK_HANDOFF_S: Final = 0.01
 """A hand-off counts as quick if the next owner acquires the seat within this time of its release.
 
 Measured with 1,000 seats: a drain took 6 s. With half of this value and of
-`actors.fleet.seat_supervisor.QUICK_S` it took 7 to 9 s, and each seat was unowned half as long.
-With twice the values it took 5 to 7 s, and each seat was unowned twice as long.
+`actors.fleet.seat_supervisor.ESTABLISH_TARGET_S` it took 7 to 9 s, and each seat was unowned half
+as long. With twice the values it took 5 to 7 s, and each seat was unowned twice as long.
 """
 
-ENDS_S: Final = 0.25
+RELEASE_WAIT_S: Final = 0.25
 """A seat that is not released within this time has a running turn. It then stops counting against
 the limit."""
 
-TAKEN_S: Final = 1.0
+ACQUIRE_WAIT_S: Final = 1.0
 """A released seat that is not acquired within this time stops counting against the limit."""
 
 
@@ -47,7 +47,7 @@ class AdaptiveLimit:
     def __init__(self, quick_s: float, *, doubling: bool = False) -> None:
         self._doubling = doubling
         self._quick_s = quick_s
-        self._size = FIRST
+        self._size = FIRST_LIMIT
         self._best_s = float("inf")
 
     @property
@@ -57,22 +57,22 @@ class AdaptiveLimit:
 
     def done(self, took_s: float) -> None:
         """Record an operation that took `took_s` seconds."""
-        self._best_s = min(took_s, self._best_s * AGE)
+        self._best_s = min(took_s, self._best_s * BEST_TIME_GROWTH)
         quick = took_s <= max(self._quick_s, 2.0 * self._best_s)
         self._doubling &= quick
         step = 1.0 if self._doubling else 1.0 / self._size
-        self._size = min(MOST, max(LEAST, self._size + (step if quick else -step)))
+        self._size = min(MAX_LIMIT, max(MIN_LIMIT, self._size + (step if quick else -step)))
 
     def close(self) -> None:
         """Drop to the minimum, because an operation did not complete."""
-        self._size = LEAST
+        self._size = MIN_LIMIT
 
 
 class DrainPacer:
     """Decides which seats a draining node releases next. `now` is its monotonic clock."""
 
     def __init__(self) -> None:
-        self._limit = AdaptiveLimit(QUICK_S)
+        self._limit = AdaptiveLimit(QUICK_HANDOFF_S)
         self._waiting: dict[str, GiveUp] = {}
         self._ending: dict[str, float] = {}  # seats that are being released, and since when
         self._free: dict[str, float] = {}  # released seats without a new owner, and since when
@@ -118,14 +118,16 @@ class DrainPacer:
         """Return the time at which a timeout next frees a slot; infinity if no seat waits."""
         if not self._waiting:
             return float("inf")
-        ends = (since + ENDS_S for since in self._ending.values())
-        late = (since + TAKEN_S for since in self._free.values())
+        ends = (since + RELEASE_WAIT_S for since in self._ending.values())
+        late = (since + ACQUIRE_WAIT_S for since in self._free.values())
         return min((*ends, *late), default=float("-inf"))
 
     def _expire(self, now: float) -> None:
         """Stop counting the seats that have timed out."""
-        self._ending = {h: since for h, since in self._ending.items() if now - since < ENDS_S}
-        late = [handle for handle, since in self._free.items() if now - since >= TAKEN_S]
+        self._ending = {
+            h: since for h, since in self._ending.items() if now - since < RELEASE_WAIT_S
+        }
+        late = [handle for handle, since in self._free.items() if now - since >= ACQUIRE_WAIT_S]
         for handle in late:
             del self._free[handle]
             self._limit.close()

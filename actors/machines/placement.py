@@ -134,14 +134,14 @@ def fair_shares(board: Board) -> Moves:
     for shares in _group_shares(board):
         if not shares.able:
             unplaceable += [seat.handle for seat in shares.places]
-        mine = [seat for seat in shares.places if seat.holder == board.me]
+        own_seats = [seat for seat in shares.places if seat.holder == board.me]
         if board.me not in shares.able:
             why: Reason = "placement" if _is_open(board) else "role"
-            successors = shares.successors(board.me, mine)
+            successors = shares.successors(board.me, own_seats)
             give_up += [GiveUp(seat.handle, why, to) for seat, to in successors]
             continue
         given, room = shares.assigned()
-        give_up += shares.shed(board.me, mine, room)
+        give_up += shares.shed(board.me, own_seats, room)
         take += [handle for handle, id in given.items() if id == board.me]
     return Moves(tuple(give_up), tuple(take), tuple(unplaceable))
 
@@ -219,9 +219,9 @@ class _Shares:
                 self._load[at] += 1
                 self._ordered[at] += seat.ordered and seat.preferred == at
         self._by_order: dict[str, int] = {}  # quotas that an operator's moves have fixed
-        self._base, self._extra = self._divided()
+        self._base, self._extra = self._base_and_extra()
 
-    def _divided(self) -> tuple[int, int]:
+    def _base_and_extra(self) -> tuple[int, int]:
         """Return the base quota and the number of nodes that get one extra seat.
 
         A node to which an operator moved more than its quota keeps them; the others share the rest.
@@ -300,7 +300,7 @@ class _Shares:
                 room[id] -= 1
         return given, room
 
-    def successors(self, me: str, mine: Sequence[Place]) -> list[tuple[Place, str]]:
+    def successors(self, me: str, own_seats: Sequence[Place]) -> list[tuple[Place, str]]:
         """Pair each seat that this node may no longer work with its next owner, or "" if none.
 
         Owners are chosen round-robin among the nodes with room. If several nodes release seats at
@@ -312,11 +312,11 @@ class _Shares:
         # How many seats the nodes with lower ids release. A free seat has the holder "".
         before = sum("" < holder < me for holder in others)
         successors = [to for _, to in round_robin[before:]]
-        successors += [""] * (len(mine) - len(successors))
-        pairs = zip(mine, successors, strict=False)
+        successors += [""] * (len(own_seats) - len(successors))
+        pairs = zip(own_seats, successors, strict=False)
         return [(seat, "" if to == seat.avoid else to) for seat, to in pairs]
 
-    def shed(self, me: str, mine: Sequence[Place], room: Mapping[str, int]) -> list[GiveUp]:
+    def shed(self, me: str, own_seats: Sequence[Place], room: Mapping[str, int]) -> list[GiveUp]:
         """Release the seats above this node's quota to nodes below theirs.
 
         Seats that were handed to this node are chosen after the others, and those that an operator
@@ -335,7 +335,7 @@ class _Shares:
             return handed_to_me and seat.ordered, handed_to_me, seat.handle
 
         moves: list[GiveUp] = []
-        left = sorted(mine, key=release_order)
+        left = sorted(own_seats, key=release_order)
         for to in successors:
             seat = next((seat for seat in left if seat.avoid != to), None)
             if seat is not None:

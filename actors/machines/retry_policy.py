@@ -1,6 +1,6 @@
 """Retry backoff and the delivery limit: decides when a message becomes a dead letter.
 
-A `Verdict` here is how a delivery is settled: done, retry, requeue or dead letter.
+The result is a `Verdict`: done, retry, requeue or dead letter.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,7 @@
 """Records which messages a consumer has fetched and which it has run first.
 
-A consumer that "looks ahead" fetches more messages than one turn takes, and chooses among them. The
-checker `Choices` reads these records from the history to verify each choice.
+A consumer may fetch more messages than one turn takes, and then chooses among them. The checker
+`Choices` reads these records from the history to verify each choice.
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,13 +26,13 @@ class ChoiceRecorder:
         self._batch = 0  # the number of the batch that is being collected
         self._room = 0  # how many more messages fit into it
 
-    def __call__(self, machine: Consumer, given: Input, effects: Sequence[Effect]) -> None:
+    def __call__(self, machine: Consumer, signal: Input, effects: Sequence[Effect]) -> None:
         """Record one step of the machine. `rested` means that it has started all that it will."""
         if machine is not self._machine:
             self._machine = machine
             self._note("note", code=NEW_CONSUMER)
-        if isinstance(given, Pulled):
-            self._pulled(given)
+        if isinstance(signal, Pulled):
+            self._pulled(signal)
         for effect in effects:
             if isinstance(effect, Run):
                 for number, one in enumerate(effect.partition.messages):

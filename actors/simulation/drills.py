@@ -65,11 +65,11 @@ class Drills:
         """L4: the backlog is worked off in time."""
         fleet = self.fleet
         await asyncio.sleep(DRAIN_S)
-        if any(self._left(seat) for seat in fleet.site.seats):
+        if any(self._stored_messages(seat) for seat in fleet.site.seats):
             await asyncio.sleep(BACKLOG_S)
         await self._wait_for_backlog()
         for seat in fleet.site.seats:
-            if left := self._left(seat):
+            if left := self._stored_messages(seat):
                 which = f"{len(left)} messages wait, {left[0]} the first"
                 fleet.fail("L4", f"{seat}: {which}, {DRAIN_S:g} s after the last fault")
 
@@ -77,12 +77,12 @@ class Drills:
         """Wait for as long as the handler needs for the backlog; L4 allows for that."""
         fleet = self.fleet
         until = fleet.world.now + fleet.site.patience_s()
-        while any(self._left(seat) for seat in fleet.site.seats):
+        while any(self._stored_messages(seat) for seat in fleet.site.seats):
             if fleet.world.now >= until:
                 return
             await asyncio.sleep(TICK_S)
 
-    def _left(self, seat: str) -> list[int]:
+    def _stored_messages(self, seat: str) -> list[int]:
         """Return the seat's stored messages, except settled ones whose purge was lost."""
         excuses = self.fleet.liveness.excuses
         return [seq for seq in self.fleet.site.left(seat) if (seat, seq) not in excuses]
@@ -163,7 +163,7 @@ class Drills:
                 self.workload.post(seat)
         await asyncio.sleep(0.01)
         for seat in seats:
-            if len(self._left(seat)) > 1:
+            if len(self._stored_messages(seat)) > 1:
                 self._drill("leave", seat)
         self.fleet.leave(host, 1.0)
         await asyncio.sleep(12.0)

@@ -21,7 +21,7 @@ from actors.simulation.history import BACKLOG, Record
 from actors.simulation.host import Host
 from actors.simulation.workload import Workload
 
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 
 PROMPT_S: Final = 3.0
 """Without a fault, a seat moves or starts a turn within this time."""
@@ -79,7 +79,7 @@ class HandoffDrills:
         )
         backlog = (self._pass_backlog,) if self.fleet.rules.at_once > 1 else ()
         for drill in (*drills[self.fleet.plan.seed % 2 :: 2], *backlog, self._stop):
-            await self._balanced()
+            await self._wait_until_balanced()
             await drill(max(self.fleet.hosts, key=lambda host: len(self.fleet.seats_of(host))))
 
     async def _move(self, host: Host) -> None:
@@ -94,7 +94,7 @@ class HandoffDrills:
     async def _lose_replies(self, host: Host) -> None:
         """S28: a renewal that was applied and got no reply costs no turn and no seat."""
         seats = self.fleet.seats_of(host)
-        await self._renewed(host)
+        await self._wait_for_renewal(host)
         await asyncio.sleep(self.fleet.timing.renew_s - 1.0)
         await self._start_turns(seats[:1], SLOW)
         self._cut(host, "down", 5.0)
@@ -103,7 +103,7 @@ class HandoffDrills:
 
     async def _lose_release(self, host: Host) -> None:
         """L9: a release that was lost is written again after the next renewal."""
-        await self._renewed(host)
+        await self._wait_for_renewal(host)
         self._cut(host, "up", 6.0)
         await self._order(self.fleet.seats_of(host)[0], self._others(host)[0])
         await asyncio.sleep(6.0 + self.fleet.timing.renew_s)
@@ -149,7 +149,7 @@ class HandoffDrills:
     async def _wipe(self, host: Host) -> None:
         """S29: after the leases were deleted, no node takes a seat while its turn runs."""
         seats = self.fleet.seats_of(host)[:1]
-        await self._renewed(host)
+        await self._wait_for_renewal(host)
         await self._start_turns(seats, LONG)
         self.faults.drill(Decision(0.0, "wipe"))
         await asyncio.sleep(self.fleet.timing.ttl_s + self.fleet.timing.sweep_s)
@@ -170,7 +170,7 @@ class HandoffDrills:
         self.workload.storm(seat, 1, SLOW)
         await self._until(partial(self._handoffs.is_running, seat), PROMPT_S)
         self.workload.storm(seat, BACKLOG_SIZE)
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
         await self._chat(seat, PROMPT_S)
         if fleet.plan.seed % 2:
             fleet.crash(host, 1.0, "drill")
@@ -220,7 +220,7 @@ class HandoffDrills:
 
     async def _move_back(self, seats: Sequence[str], host: Host) -> None:
         """Move the seats back to `host`, to check that nothing left over prevents that."""
-        await self._balanced()
+        await self._wait_until_balanced()
         # A seat that is there already is not moved, so the rebalancer may still take it away.
         present = self.fleet.seats_of(host)
         for seat in (one for one in seats if one not in present):
@@ -249,13 +249,13 @@ class HandoffDrills:
             if msg not in self._completed:
                 self.fleet.fail("L4", f"{seat} does not complete {msg} after {after}")
 
-    async def _renewed(self, host: Host) -> None:
+    async def _wait_for_renewal(self, host: Host) -> None:
         """Wait for the node's next renewal, so that a cut hits the one after it."""
         world = self.fleet.world
         since = world.now
         await self._until(lambda: self._confirmed.get(host.name, 0.0) > since, BALANCED_S)
 
-    async def _balanced(self) -> None:
+    async def _wait_until_balanced(self) -> None:
         """Wait until every seat has a holder, and none has moved for a whole sweep."""
         fleet = self.fleet
         self._moved = max(self._moved, *(host.booted for host in fleet.hosts))
@@ -273,5 +273,5 @@ class HandoffDrills:
         while not is_true():
             if self.fleet.world.now >= until:
                 return False
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         return True

@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
-LAST: Final = 400
+KEPT_RECORDS: Final = 400
 """Number of records that are kept for the report of a violation."""
 
 LOST: Final = "lost"
@@ -127,7 +127,7 @@ class History:
         self._encode = msgspec.json.Encoder().encode
         self._hearers: list[Hear] = []
         self._by_kind: dict[str, list[Hear]] = {}
-        self.last: deque[Record] = deque(maxlen=LAST)
+        self.last: deque[Record] = deque(maxlen=KEPT_RECORDS)
         self.count = 0
 
     def hear(self, hearer: Hear, kinds: tuple[str, ...]) -> None:

@@ -15,10 +15,10 @@ from actors.simulation.loop import Call
 from actors.simulation.process import Process
 from actors.simulation.world import World
 
-ASK_S: Final = 5.0
+REQUEST_TIMEOUT_S: Final = 5.0
 """Default deadline of a request, as in the real client."""
 
-NEAR_S: Final = (0.0002, 0.003)
+HEALTHY_LATENCY_S: Final = (0.0002, 0.003)
 """One-way latency of a healthy link. Publishes on three replicas took 1 to 3 ms."""
 
 PARKED: Final = 0.1
@@ -55,7 +55,7 @@ class NodeLink:
         return self.down and (not self.mute or (read and self.old))
 
     def latency(self) -> float:
-        least, most = NEAR_S
+        least, most = HEALTHY_LATENCY_S
         return (least + (most - least) * self.random.random()) * self.slow
 
 
@@ -116,7 +116,7 @@ class SimulatedConnection:
         self,
         serve: Callable[[], Coroutine[Any, Any, T]],
         late: Callable[[], BaseException],
-        timeout_s: float = ASK_S,
+        timeout_s: float = REQUEST_TIMEOUT_S,
         *,
         read: bool = False,
         lost: Callable[[], object] | None = None,

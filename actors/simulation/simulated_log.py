@@ -14,7 +14,7 @@ from actors.simulation.host import Host
 from actors.simulation.network import run_at_once
 from actors.simulation.storage import Storage
 
-SAVE_S: Final = 2.0
+SAVE_TIMEOUT_S: Final = 2.0
 """Deadline of a confirmed write of attempts, as in the JetStream client."""
 
 HEARTBEAT_S: Final = 1.0
@@ -156,7 +156,9 @@ class SimulatedLog:
 
     async def save_attempts(self, mailbox: Mailbox, record: Sequence[Attempts]) -> None:
         save = partial(self._store_attempts, mailbox, record, self._connection.world.now)
-        await self._connection.ask(save, late, SAVE_S, lost=partial(self._attempts_lost, mailbox))
+        await self._connection.ask(
+            save, late, SAVE_TIMEOUT_S, lost=partial(self._attempts_lost, mailbox)
+        )
 
     def send_attempts(self, mailbox: Mailbox, record: Sequence[Attempts]) -> None:
         if not self.connected:

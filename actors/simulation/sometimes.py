@@ -48,7 +48,7 @@ NAMES: Final = (
     "published_twice",
 )
 
-WANTED: Final = 10
+MIN_COUNTS: Final = 10
 """How often each has to be seen in 10,000 seeds."""
 
 
@@ -227,5 +227,5 @@ class Sometimes:
 
 def unseen(seen: Mapping[str, int], seeds: int) -> list[str]:
     """The events that were too rare for a campaign of this many seeds."""
-    least = max(1, WANTED * seeds // 10_000)
+    least = max(1, MIN_COUNTS * seeds // 10_000)
     return [name for name in NAMES if seen.get(name, 0) < least]

@@ -9,7 +9,7 @@ from actors.simulation.checkers.checker import CORRUPT
 from actors.simulation.environment import WorkloadMessage
 from actors.simulation.fleet import Fleet
 
-AGAIN_S: Final = 1.0
+PUBLISH_RETRY_S: Final = 1.0
 LOST_ACK: Final = 0.03
 """Chance that a publisher misses the confirmation and publishes again."""
 
@@ -67,39 +67,39 @@ class Workload:
         msg = f"{flavour or 'm'}-{self._count}"
         key = key or f"{seat}-{chance.randrange(self.fleet.plan.knobs.keys)}"
         stamp = round(self.fleet.world.now - chance.random() * STAMP_SPREAD_S, 6)
-        posting = WorkloadMessage(seat, msg, key, stamp, flavour)
+        message = WorkloadMessage(seat, msg, key, stamp, flavour)
         self.fleet.history.add("pub_req", seat=seat, msg=msg, key=key, sent=stamp)
-        task = self.fleet.world.create_task(self._publish(posting))
+        task = self.fleet.world.create_task(self._publish(message))
         self._open[task] = None
         task.add_done_callback(lambda done: self._open.pop(done, None))
         return msg
 
-    async def _publish(self, posting: WorkloadMessage) -> None:
+    async def _publish(self, message: WorkloadMessage) -> None:
         """Publish until the broker confirms. Sometimes lose the confirmation and publish again."""
         await asyncio.sleep(self.chance.random() * 0.003)
         while True:
             try:
                 if not self.broker_answers:
                     raise Unavailable("the broker does not answer")
-                seq, is_duplicate = await self.fleet.site.publish(posting)
+                seq, is_duplicate = await self.fleet.site.publish(message)
             except Unavailable:
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(PUBLISH_RETRY_S)
                 continue
             code = "dup" if is_duplicate else ""
             self.fleet.history.add(
-                "pub_ack", seat=posting.seat, msg=posting.msg, seq=seq, code=code
+                "pub_ack", seat=message.seat, msg=message.msg, seq=seq, code=code
             )
             if self.chance.random() >= LOST_ACK:
                 return
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(PUBLISH_RETRY_S)
 
     async def store(self, seat: str) -> None:
         """Publish one message to a mailbox that has no consumer."""
         self._count += 1
-        posting = WorkloadMessage(seat, f"m-{self._count}", f"{seat}-0", self.fleet.world.now)
-        self.fleet.history.add("pub_req", seat=seat, msg=posting.msg, key=posting.key)
-        seq, _ = await self.fleet.site.publish(posting)
-        self.fleet.history.add("pub_ack", seat=seat, msg=posting.msg, seq=seq)
+        message = WorkloadMessage(seat, f"m-{self._count}", f"{seat}-0", self.fleet.world.now)
+        self.fleet.history.add("pub_req", seat=seat, msg=message.msg, key=message.key)
+        seq, _ = await self.fleet.site.publish(message)
+        self.fleet.history.add("pub_ack", seat=seat, msg=message.msg, seq=seq)
 
     async def run_commands(self) -> None:
         """Send commands to random seats at the plan's rate, until `end` is called."""
@@ -119,7 +119,7 @@ class Workload:
                     raise Unavailable("the broker does not answer")
                 await self.fleet.site.command(seat, msg)
             except Unavailable:
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(PUBLISH_RETRY_S)
                 continue
             return
 

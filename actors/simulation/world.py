@@ -43,7 +43,7 @@ class World(SimulatedLoop):
         self._count = 0  # numbers the heap's entries, so that those of equal time keep their order
         self._calls: deque[Call] = deque()
         self._ready: deque[Runner] = deque()
-        self._over = False
+        self._has_ended = False
 
     # -- time
 
@@ -119,15 +119,15 @@ class World(SimulatedLoop):
 
     def stop(self) -> None:
         """End the run after the current round."""
-        self._over = True
+        self._has_ended = True
 
     def _end(self, task: asyncio.Task[Any]) -> None:
-        self._over = True
+        self._has_ended = True
 
     def _run(self) -> None:
         heap = self._heap
         ready = self._ready
-        while not self._over:
+        while not self._has_ended:
             if ready:
                 ready.popleft().round()
                 continue

@@ -53,7 +53,7 @@ class ActorCell(RunningCell):
         """Construct an incarnation and run its `pre_start`. Runs as system work."""
         if self.state is not ActorState.STARTING and self.state is not ActorState.WAITING:
             return
-        if self._guarded(self._construct):
+        if self._run_as_handler(self._construct):
             self.run()
 
     def _construct(self) -> None:
@@ -173,7 +173,7 @@ class ActorCell(RunningCell):
             self.grace.cancel()
             self.grace = None
         if self.actor is not None:
-            self._guarded(self.actor.post_stop)
+            self._run_as_handler(self.actor.post_stop)
             self.actor = None
 
     def drop_message(self, message: object, sender: Address) -> None:

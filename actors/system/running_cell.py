@@ -195,7 +195,7 @@ class RunningCell(Cell):
 
     def receive(self, message: object, sender: Address) -> None:
         """Run one message outside a turn, including commit and failure handling. Never raises."""
-        self._guarded(partial(self.dispatch, message, sender))
+        self._run_as_handler(partial(self.dispatch, message, sender))
 
     def dispatch(self, message: object, sender: Address) -> None:
         handler = self.table.get(message.__class__)
@@ -212,7 +212,7 @@ class RunningCell(Cell):
         elif self.actor is not None:
             self.actor.unhandled(message, sender)
 
-    def _guarded(self, work: Callable[[], None]) -> bool:
+    def _run_as_handler(self, work: Callable[[], None]) -> bool:
         """Run `work` as a handler: commit its actions, or drop them, fail and return False.
 
         Called inside this actor's own handler, `work` becomes part of that handler.

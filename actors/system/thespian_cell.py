@@ -39,7 +39,7 @@ from actors.system.thespian_types import (
     wakeup,
 )
 
-TRIES: Final = 2
+MAX_DELIVERY_TRIES: Final = 2
 """How often a message is passed to a Thespian actor before it counts as poison."""
 
 
@@ -121,7 +121,7 @@ class ThespianCell(Cell):
 
     def _deliver(self, message: object, sender: Address) -> None:
         """Pass a message to the actor at most twice, then return it to its sender."""
-        for _ in range(TRIES):
+        for _ in range(MAX_DELIVERY_TRIES):
             actor = self.actor
             if actor is None:
                 return

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from _typeshed import FileDescriptorLike
 
 
-PATIENCE_S: Final = 5.0
+THREAD_WAIT_S: Final = 5.0
 """Real seconds that the loop waits for a thread before virtual time advances anyway."""
 
 MAX_ROUNDS: Final = 200_000
@@ -64,7 +64,7 @@ class _JumpingSelector(selectors.BaseSelector):
             self.loop.count_round()
             return events
         if self.loop.threads_at_work:
-            events = self._real.select(PATIENCE_S if timeout else None)
+            events = self._real.select(THREAD_WAIT_S if timeout else None)
             if events:
                 return events
         if timeout is not None:

@@ -1,6 +1,7 @@
 """Calls a handler again in the same turn, until the node accepts its answer.
 
-A failed check, for example, goes back to the model as new input.
+Features review an answer before it counts. If the tests fail on the agent's pushed work, for
+example, the model gets that failure as a new message, and answers again.
 """
 
 from collections.abc import Awaitable, Callable
@@ -19,17 +20,22 @@ from crewlet.turns.runs.programs import ProgramRuns
 type Review = Callable[[Turn, ConversationLog], Awaitable[str]]
 """Returns what the agent must still do, or '' to accept its answer.
 
-A review must limit how often it objects. It keeps the count in a note of the log. It should stage
-that note and not write it, so that the count and the objection are stored together.
+A review must limit how often it objects, and keeps that count in the conversation log. It should
+add the count with `log.stage`, which stores it only with the log's next write. That write is the
+objection, so a crash cannot store one without the other.
 """
 
 
 async def reviewed(
     call: Call, turn: Turn, review: Review, programs: ProgramRuns
 ) -> Outcome | Stopped:
-    """Call the handler until `review` accepts its answer. For `wrap` hooks, which may nest.
+    """Call the handler until `review` accepts its answer.
 
-    The log has an unreviewed answer only as a draft, so that it is not posted after a crash.
+    A feature calls this from its `wrap` hook. Several features may do so in one turn, one inside
+    the other.
+
+    Until all have accepted an answer, the log has it only as a draft. After a crash, the node
+    therefore does not post it.
     """
     state = state_of(turn)
     if not isinstance(state.session, AgentSession):
@@ -49,7 +55,8 @@ async def reviewed(
     except StoreUnavailable as error:
         if log.failure is None:
             raise
-        return ended_with(error)  # `end_log` sees the failure, and uses no attempt
+        # `end_log` finds `log.failure`, and has the turn run again.
+        return ended_with(error)
     return outcome
 
 
@@ -72,11 +79,11 @@ async def _until_accepted(
         if not (objection := await review(turn, log)):
             break
         await log.append(hint(objection))
-        again = await call(turn)
-        if isinstance(again, Nak | Abandon) and not state.safety_stop:
+        revised = await call(turn)
+        if isinstance(revised, Nak | Abandon) and not state.safety_stop:
             # The handler has failed to improve its answer, for example because no round was left.
             # Its earlier answer is reviewed again.
             state.guard = None
         else:
-            outcome = again
+            outcome = revised
     return outcome

@@ -7,10 +7,10 @@ from typing import Final
 
 import httpx2
 
-SLEEP_S: Final = 30.0
+MAX_HARMLESS_SLEEP_S: Final = 30.0
 """After a longer sleep, the network or the server has probably dropped each connection."""
 
-LOOK_S: Final = 2.0
+SLEEP_CHECK_S: Final = 2.0
 """How often a timer checks for a sleep, so that a request that is waiting notices it too."""
 
 
@@ -30,7 +30,7 @@ class WakingPool(httpx2.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         await self._close_if_slept()
         if self._timer is None:
-            self._look()
+            self._check_for_sleep()
         return await self._pool.handle_async_request(request)
 
     async def aclose(self) -> None:
@@ -41,7 +41,7 @@ class WakingPool(httpx2.AsyncBaseTransport):
 
     def _has_slept(self) -> bool:
         lead_s = _lead_s()
-        if lead_s - self._lead_s > SLEEP_S:
+        if lead_s - self._lead_s > MAX_HARMLESS_SLEEP_S:
             return True
         self._lead_s = lead_s
         return False
@@ -51,16 +51,18 @@ class WakingPool(httpx2.AsyncBaseTransport):
             self._lead_s = _lead_s()
             await self._pool.aclose()  # it opens new connections on demand
 
-    def _look(self) -> None:
+    def _check_for_sleep(self) -> None:
         if self._has_slept():
             self._closing = asyncio.create_task(self._close_if_slept())
-        self._timer = asyncio.get_running_loop().call_later(LOOK_S, _look_at, weakref.ref(self))
+        self._timer = asyncio.get_running_loop().call_later(
+            SLEEP_CHECK_S, _look_at, weakref.ref(self)
+        )
 
 
 def _look_at(reference: weakref.ref[WakingPool]) -> None:
     """The reference is weak, so that the timer does not keep an unused pool."""
     if (pool := reference()) is not None:
-        pool._look()
+        pool._check_for_sleep()
 
 
 def _lead_s() -> float:

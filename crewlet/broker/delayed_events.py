@@ -21,7 +21,7 @@ from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import CrewletError
 
 MAX_BYTES: Final = 16 * 2**20
-AGAIN_S: Final = 0.2
+RETRY_S: Final = 0.2
 
 _ISO: Final = Codec[datetime](
     lambda at: at.isoformat().encode(), lambda text: datetime.fromisoformat(text.decode())
@@ -144,7 +144,7 @@ class DelayedEvents:
     async def _store_all(self) -> None:
         while self._waiting or self._has_unnoted_loss or not self._has_room():
             if not self._has_room() or not await self._store_first():
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_S)
         if self._record is not None:
             self._record.close()
         log.warning("event_history_resumed", events_lost=self._lost)

@@ -30,13 +30,13 @@ from crewlet.broker.server.log_monitor import LogTail
 from crewlet.broker.server.store_check import damage_in
 from crewlet.broker.server.voters import read_voters
 from crewlet.broker.settings import STORE, StreamSettings, checked, leaf_link, membership
-from crewlet.broker.snapshots import STAGED
+from crewlet.broker.snapshots import RESTORE_FOLDER
 from crewlet.errors import BrokerRefused
 
 FOLDER: Final = "broker"
 """Folder below the data folder for the run files of a server that stores in memory."""
 
-CLUSTER_S: Final = 300.0
+CLUSTER_WAIT_S: Final = 300.0
 """How long a node waits for its cluster to have a leader and room for all replicas. On the first
 boot this lasts until the last member has started."""
 
@@ -69,7 +69,7 @@ class EmbeddedBroker(JetStreamBroker):
             event_retention_hours=settings.event_retention_hours,
             ack_window_s=settings.ack_window_s,
             exclusive=settings.alone,
-            patience_s=0.0 if settings.alone else CLUSTER_S,
+            patience_s=0.0 if settings.alone else CLUSTER_WAIT_S,
             lease_ttl_s=lease_ttl_s,
             seal=seal,
             staged=staged,
@@ -241,7 +241,7 @@ async def open_broker(
     checked(settings)
     match settings.type:
         case "embedded":
-            return await _embedded(settings, node_id, data_dir, lease_ttl_s, seal)
+            return await _start_embedded(settings, node_id, data_dir, lease_ttl_s, seal)
         case "nats":
             return await _started(
                 JetStreamBroker(
@@ -249,10 +249,10 @@ async def open_broker(
                     replicas=settings.replicas,
                     event_retention_hours=settings.event_retention_hours,
                     ack_window_s=settings.ack_window_s,
-                    patience_s=CLUSTER_S if settings.replicas > 1 else 0.0,
+                    patience_s=CLUSTER_WAIT_S if settings.replicas > 1 else 0.0,
                     lease_ttl_s=lease_ttl_s,
                     seal=seal,
-                    staged=data_dir / STAGED,
+                    staged=data_dir / RESTORE_FOLDER,
                 )
             )
         case "memory":
@@ -272,7 +272,7 @@ async def outlast_election[T](work: Callable[[], Awaitable[T]], settings: Stream
     return await wait_for_cluster(work, ELECTION_S if settings.replicas > 1 else 0.0)
 
 
-async def _embedded(
+async def _start_embedded(
     settings: StreamSettings, node_id: str, data_dir: Path, lease_ttl_s: float, seal: str
 ) -> CompanyBroker:
     folder = (data_dir / (settings.folder or FOLDER)).absolute()
@@ -283,7 +283,7 @@ async def _embedded(
     tail = LogTail(server.log)  # from before its first line
     await server.start()
     broker = (
-        EmbeddedBroker(server, settings, node_id, "", lease_ttl_s, seal, data_dir / STAGED)
+        EmbeddedBroker(server, settings, node_id, "", lease_ttl_s, seal, data_dir / RESTORE_FOLDER)
         if leaf is None
         else LeafBroker(server, settings, node_id, tail, lease_ttl_s, seal)
     )

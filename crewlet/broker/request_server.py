@@ -20,7 +20,7 @@ Reply = Callable[[bytes], None]
 AT_A_TIME: Final = 64
 """How many requests of one subscription are handled concurrently."""
 
-MOST_WAITING: Final = 1024
+MAX_WAITING_REQUESTS: Final = 1024
 """How many requests may wait. More are dropped: the requester has a deadline and would no longer be
 waiting for the reply."""
 
@@ -40,8 +40,10 @@ class RequestServer:
         """Handle a request now, or when a running one ends."""
         if not self.open:
             return
-        if len(self._waiting) >= MOST_WAITING:
-            log.warning("broker_question_dropped", subject=self.subject, waiting=MOST_WAITING)
+        if len(self._waiting) >= MAX_WAITING_REQUESTS:
+            log.warning(
+                "broker_question_dropped", subject=self.subject, waiting=MAX_WAITING_REQUESTS
+            )
             return
         self._waiting.append((request, reply))
         self._begin()
@@ -83,8 +85,8 @@ class RequestServer:
 class ReplyCollector:
     """Collects the replies to one request."""
 
-    def __init__(self, wanted: int) -> None:
-        self._wanted = wanted
+    def __init__(self, expected_replies: int) -> None:
+        self._wanted = expected_replies
         self._replies: list[bytes] = []
         self.over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 

@@ -194,8 +194,8 @@ def checked_leaf(leaf: LeafSettings) -> None:
     if not leaf.urls:
         raise ConfigError("stream.leaf.urls is empty: name the members' host:leaf_port")
     for url in leaf.urls:
-        found = _URL.fullmatch(url)
-        if found is None or not 1 <= int(found[2]) <= 65535:
+        matched = _URL.fullmatch(url)
+        if matched is None or not 1 <= int(matched[2]) <= 65535:
             # The URL may contain a password, so the error does not quote it.
             raise ConfigError(
                 "stream.leaf.urls: each is a host:port, without a scheme and without a user; the "
@@ -285,8 +285,8 @@ def checked_cluster(cluster: ClusterSettings, replicas: int) -> None:
     if _HOST.fullmatch(cluster.host) is None:
         raise ConfigError("stream.cluster.host is not an address: write one, such as 0.0.0.0")
     for peer in cluster.peers:
-        found = _PEER.fullmatch(peer)
-        if found is None or not 1 <= int(found[2]) <= 65535:
+        matched = _PEER.fullmatch(peer)
+        if matched is None or not 1 <= int(matched[2]) <= 65535:
             raise ConfigError(f"stream.cluster.peers: {peer!r} is not a host:port")
     members = len(set(cluster.peers))
     if members != len(cluster.peers):

@@ -1,4 +1,7 @@
-"""An optional part of a broker: copies of its streams, and the folder from which it restores."""
+"""The interface by which a backup copies a broker's streams, and the files of such a copy.
+
+To restore, the copies are put into a folder that the node's next start loads into an empty
+broker."""
 
 from collections.abc import AsyncGenerator, Sequence
 from datetime import datetime
@@ -9,13 +12,13 @@ from msgspec import Meta, Struct
 
 from crewlet.broker.coordination.table import StoreTable
 
-STAGED: Final = "restore"
+RESTORE_FOLDER: Final = "restore"
 """The folder in a data folder whose streams the next start puts into an empty broker."""
-PLAN: Final = "plan.json"
+MANIFEST_FILE: Final = "plan.json"
 
 
 class StreamCopy(Struct, frozen=True, kw_only=True):
-    """The file `STREAM.stream`. It has the stream as it was `at` that time."""
+    """Describes the file `STREAM.stream`, which has one stream as it was at the time `at`."""
 
     stream: Annotated[str, Meta(pattern=r"^[A-Za-z0-9_-]{1,200}\Z")]
     at: datetime
@@ -24,8 +27,10 @@ class StreamCopy(Struct, frozen=True, kw_only=True):
     sha256: str
 
 
-class Plan(Struct, frozen=True, kw_only=True):
-    """The file PLAN, which is written last. `logs` has the identities of the backup's logs."""
+class RestoreManifest(Struct, frozen=True, kw_only=True):
+    """Lists the streams to restore. It is written last, so a folder that has it is complete.
+
+    `logs` has the identities of the state logs, such as the tracker's, that the backup contains."""
 
     created: datetime
     streams: tuple[StreamCopy, ...]
@@ -45,7 +50,8 @@ class HasSnapshots(Protocol):
         """Copy one stream after the other into `folder`. Raises Unavailable and OSError.
 
         With `missing`, a stream that cannot be copied is left out, and its error is added there.
-        Each of the `tables` says what becomes of its rows; all other messages are copied."""
+        The stream of events is copied only with `events`. The field `backup` of each of the
+        `tables` says how the copy treats that table's rows. All other messages are copied."""
 
 
 def file_of(folder: Path, stream: str) -> Path:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from actors.fleet.lease import SeatLease
-from actors.fleet.singleton import AGAIN_S
+from actors.fleet.singleton import RESTART_PAUSE_S
 from actors.machines.placement import Demand
 from actors.ports import Clock
 from crewlet.agents.ports import Approver, BudgetService, CallCheck
@@ -81,7 +81,7 @@ class Singleton:
                 await self.run(lease)
 
         if self.every_s is None:
-            return Chore(self.name, partial(self.run, lease), AGAIN_S, is_endless=True)
+            return Chore(self.name, partial(self.run, lease), RESTART_PAUSE_S, is_endless=True)
         return Chore(self.name, run_if_held, self.every_s, first_s=self.first_s)
 
 

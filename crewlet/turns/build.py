@@ -94,8 +94,8 @@ def _of_notification(one: Constituent) -> WorkItem | None:
 
 
 def _text(metadata: Mapping[str, Any], key: str) -> str:
-    found = metadata.get(key)
-    return found if isinstance(found, str) else ""
+    value = metadata.get(key)
+    return value if isinstance(value, str) else ""
 
 
 def new_turn_id() -> str:

@@ -38,7 +38,7 @@ UNCONFIRMED: Final = "the node could not confirm its session before the turn beg
 
 UNCONFIRMED_S: Final = 1.0
 
-RESERVE: Final = 5
+RESERVED_DELIVERIES: Final = 5
 """With this many deliveries left, a message is no longer offered to a run, and gets a turn."""
 
 ANSWER_RETRY_S: Final = 1.0
@@ -50,7 +50,7 @@ NOT_TAKEN_APART: Final = "the messages could neither be merged nor split"
 NO_HANDLER: Final = "no handler"
 """The hold on a seat without a handler. Its messages wait in order and use no deliveries."""
 
-AGAIN_S: Final = 1.0
+HELD_RETRY_S: Final = 1.0
 """How long a held seat's messages are deferred. The named hold keeps them waiting after that."""
 
 Reason = Callable[[PendingTurn], Awaitable[str]]
@@ -88,7 +88,7 @@ class OfferRunAnswers:
 
     async def __call__(self, work: PendingTurn) -> Defer | None:
         try:
-            taken = await self._offered(work)
+            taken = await self._accepted_by_run(work)
         except StoreUnavailable as error:  # defer, so that the answer stays ahead of later messages
             log.log(level_of(error), "answer_not_recorded", seat=work.seat.handle, error=str(error))
             return Defer(UNRECORDED, retry_after_s=ANSWER_RETRY_S)
@@ -97,7 +97,7 @@ class OfferRunAnswers:
         held = await self._runs.holding(work) if work.messages else ""
         return Defer(f"held: {held}", retry_after_s=ANSWER_RETRY_S) if held else None
 
-    async def _offered(self, work: PendingTurn) -> ReceivedMessage | None:
+    async def _accepted_by_run(self, work: PendingTurn) -> ReceivedMessage | None:
         """The message that a run accepted, if any."""
         for message in work.messages:
             event = event_of(message)
@@ -115,11 +115,11 @@ class OfferRunAnswers:
 
 
 def _is_near_delivery_limit(message: ReceivedMessage) -> bool:
-    """Whether the message has so few deliveries left that it must become a turn (see RESERVE).
+    """Whether the message has so few deliveries left that it must become a turn.
 
     A first delivery is never near the limit, however few attempts the seat allows.
     """
-    reserve = min(RESERVE, message.delivery.limit - 2)
+    reserve = min(RESERVED_DELIVERIES, message.delivery.limit - 2)
     return message.headroom is not None and message.headroom <= reserve
 
 
@@ -205,7 +205,7 @@ class CheckHolds:
         for reason in self._reasons:
             if name := await reason(work):
                 await self._holds.hold(work.seat.handle, name)
-                return Defer(f"held: {name}", retry_after_s=AGAIN_S)
+                return Defer(f"held: {name}", retry_after_s=HELD_RETRY_S)
         return None
 
 

@@ -16,7 +16,7 @@ from crewlet.broker.coordination.table import StoreTable
 from crewlet.turns.messages.cancelled import SAME_TASK
 from crewlet.turns.running import RunningTurn
 
-MOST: Final = 100
+MAX_STORED_STOPS: Final = 100
 """How many stops a seat's row keeps. Only those of turns that ran when a node died are needed."""
 
 
@@ -47,7 +47,7 @@ async def save_stops(store: Store, handle: str, turns: Sequence[RunningTurn]) ->
 
     def add(known: list[Stop]) -> list[Stop]:
         new = [stop for stop in stops if stop not in known]
-        return [*known, *new][-MOST:]
+        return [*known, *new][-MAX_STORED_STOPS:]
 
     if stops:
         await STOPS.change(store, handle, add, [])

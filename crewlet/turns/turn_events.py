@@ -108,7 +108,7 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
     seat = attempt.work.seat
     turn = attempt.turn
     outcome = settlement.settled
-    reason = _noted(attempt) if isinstance(outcome, Ack) else outcome.reason
+    reason = _success_reason(attempt) if isinstance(outcome, Ack) else outcome.reason
     answer = outcome.answer if isinstance(outcome, Ack) else None
     spend = attempt.context.state.spend()
     spend_text = "" if spend is None else str(spend)
@@ -136,7 +136,7 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
         work=attempt.context.state.work or UNSET,
         work_failed=attempt.context.state.work_failed or UNSET,
         verdict=attempt.context.state.verdict or UNSET,
-        continues=_continued(attempt) or UNSET,
+        continues=_earlier_trigger_ids(attempt) or UNSET,
         inquiries=tuple(inquiry_state(one, answer) for one in attempt.inquiries) or UNSET,
         summary=end_in_words(seat.handle, settlement.outcome_name, reason)
         + (spend_text and f" ({spend_text})"),
@@ -163,7 +163,7 @@ def inquiry_state(inquiry: Inquiry, turns_answer: str | None = None) -> InquiryS
     )
 
 
-def _continued(attempt: Attempt) -> tuple[str, ...]:
+def _earlier_trigger_ids(attempt: Attempt) -> tuple[str, ...]:
     """Return the ids of the triggers behind the long runs whose end has woken this turn."""
     ends = (event for event in attempt.turn.events if event.type in ENDS)
     return tuple(id for event in ends for id in event.metadata.get("triggers") or ())
@@ -185,7 +185,7 @@ def _traceback(attempt: Attempt) -> str:
     return end.encode(errors="replace").decode()  # JSON cannot hold a lone surrogate
 
 
-def _noted(attempt: Attempt) -> str:
+def _success_reason(attempt: Attempt) -> str:
     """Return the `reason` of a successful turn: its remarks and notes, each once."""
     state = attempt.context.state
     notes = [state.remark, *attempt.notes, withheld_in(state)]

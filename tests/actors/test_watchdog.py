@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from actors.watchdog import STALLED, Watchdog
+from actors.watchdog import STALLED_EXIT_CODE, Watchdog
 
 pytestmark = pytest.mark.real
 
@@ -30,7 +30,7 @@ def test_a_blocked_loop_exits_the_process_with_code_75() -> None:
     ended = subprocess.run(
         [sys.executable, "-c", STALL], capture_output=True, text=True, timeout=20, check=False
     )
-    assert ended.returncode == STALLED
+    assert ended.returncode == STALLED_EXIT_CODE
     assert ended.stdout == "beating\n"
     assert "stood still" in ended.stderr
 

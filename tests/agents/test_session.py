@@ -51,6 +51,15 @@ async def test_a_caller_without_call_ids_is_told_again_in_each_attempt(seat):
     assert len(seat.board.effects) == 2
 
 
+@on_seat
+async def test_a_caller_that_starts_over_gets_the_logged_result_of_an_equal_write(seat):
+    session = await seat.open("a")
+    await session.call(call("comment", text="x"))
+    session.start_over()
+    assert (await session.call(call("comment", text="x"))).replayed
+    assert len(seat.board.effects) == 1
+
+
 @pytest.mark.certifies(312)
 @on_seat
 async def test_a_programs_call_that_waited_behind_an_unknown_one_is_not_made(seat):

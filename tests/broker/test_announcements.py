@@ -216,7 +216,7 @@ def test_one_announcer_delivers_more_than_one_pull_holds(
             await scene.park("behind", within_s=60.0)
             announcer = scene.announcer
             scene.proxy.hold()
-            number = 2 * announcements.BATCH + 10
+            number = 2 * announcements.PULL_SIZE + 10
             await asyncio.gather(*(send(scene.peer, box("flood"), f"{n}") for n in range(number)))
             await scene.publish("behind")
             scene.proxy.let_go()

@@ -444,8 +444,8 @@ def test_a_secret_may_come_from_a_private_file(tmp_path: Path) -> None:
 
 @pytest.mark.real
 def test_waiting_for_the_cluster_is_logged(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(patience, "AGAIN_S", 0.001)
-    monkeypatch.setattr(patience, "SAY_S", 0.004)
+    monkeypatch.setattr(patience, "RETRY_S", 0.001)
+    monkeypatch.setattr(patience, "LOG_EVERY_S", 0.004)
     events: list[str] = []
     monkeypatch.setattr(patience.log, "warning", lambda event, **_: events.append(event))
     tries = iter(range(30))

@@ -8,7 +8,7 @@ import structlog
 
 from actors.ports import Unavailable
 from crewlet.broker import factory as opening
-from crewlet.broker.server.log_monitor import AGAIN_S, LogTail, PeerRefusals, refusals
+from crewlet.broker.server.log_monitor import REPORT_EVERY_S, LogTail, PeerRefusals, refusals
 from crewlet.broker.settings import KEY, ClusterSettings, LeafSettings, leaf_link, membership
 from crewlet.errors import ConfigError, NodeRefused
 from tests.broker.authority import Authority, needs_openssl
@@ -101,7 +101,7 @@ def test_a_leaf_connects_only_to_members_of_its_authority(
                 assert bodies(list(await leaf.fetch(attachment, 5, 10.0))) == ["a"]
             finally:
                 await leaf.stop()
-            monkeypatch.setattr(opening, "CLUSTER_S", 3.0)
+            monkeypatch.setattr(opening, "CLUSTER_WAIT_S", 3.0)
             with pytest.raises(Unavailable, match="unknown authority"):
                 await hub.leaf("wrong", ca=str(other.ca))
             with pytest.raises(Unavailable, match="no connection to a member"):
@@ -164,8 +164,8 @@ def test_a_refused_peer_is_logged_once_a_minute(tmp_path: Path) -> None:
     assert refusals(LINES) == reasons
     log = tmp_path / "log"
     trouble = PeerRefusals(LogTail(log))
-    for now, expected in ((0.0, reasons), (1.0, []), (AGAIN_S + 1, reasons)):
+    for now, expected in ((0.0, reasons), (1.0, []), (REPORT_EVERY_S + 1, reasons)):
         with log.open("a") as file:
             file.write(LINES)
         assert trouble.look(now) == expected
-    assert trouble.look(10 * AGAIN_S) == []
+    assert trouble.look(10 * REPORT_EVERY_S) == []

@@ -111,7 +111,7 @@ def test_a_node_starts_with_a_wrong_byte_in_each_file_and_repeats_no_step(data):
         flip(path, path.stat().st_size // 2, 0xFF)
     (alarm,), queued, calls = finish(data)
     assert (queued, calls) == ("done", [])
-    assert alarm["count"] == min(len(files), store_check.MOST_REPORTED)
+    assert alarm["count"] == min(len(files), store_check.MAX_REPORTED)
     assert alarm["fix"].endswith(f"delete {data / 'stream' / REPORT}")
 
 
@@ -290,7 +290,7 @@ def test_a_check_that_is_out_of_time_reads_only_the_blocks_that_have_changed(dat
     flip(path, whole.index(b"paid in full"))
     read = []
     check_block = StoreCheck._check_block
-    monkeypatch.setattr(store_check, "READ_S", 0.0)
+    monkeypatch.setattr(store_check, "READ_LIMIT_S", 0.0)
     monkeypatch.setattr(StoreCheck, "_check_block", lambda *a: read.append(a[1]) or check_block(*a))
     StoreCheck(data / "stream").check()
     assert (read, path.read_bytes()) == ([path], whole)

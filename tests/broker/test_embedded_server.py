@@ -271,7 +271,7 @@ def _children() -> list[str]:
 def test_a_child_that_ignores_the_signal_is_killed_in_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(embedded, "TERM_S", 0.2)
+    monkeypatch.setattr(embedded, "STOP_STALL_S", 0.2)
 
     async def play() -> None:
         real = Real(tmp_path)

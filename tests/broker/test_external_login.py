@@ -199,7 +199,7 @@ def test_a_server_that_starts_with_the_tls_handshake(tmp_path, monkeypatch):
         async with plain_server(tmp_path, config) as address:
             url = address.servers[0].replace("nats:", "tls:")
             await logs_in(tmp_path, url, tls_ca=str(ours.ca), tls_handshake_first=True)
-            monkeypatch.setattr(dial, "CONNECT_S", 0.3)
+            monkeypatch.setattr(dial, "CONNECT_TIMEOUT_S", 0.3)
             with pytest.raises(Unavailable, match=r"set stream\.tls_handshake_first"):
                 await logs_in(tmp_path, url, tls_ca=str(ours.ca))
 

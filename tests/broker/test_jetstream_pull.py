@@ -251,7 +251,7 @@ def test_a_server_that_is_frozen_is_unavailable_and_serves_again(
             assert pid is not None
             await freeze(pid)
             monkeypatch.setattr(pull, "GRACE_S", 0.3)
-            monkeypatch.setattr(pull, "BARRIER_S", 0.3)
+            monkeypatch.setattr(pull, "BARRIER_TIMEOUT_S", 0.3)
             try:
                 with pytest.raises(Unavailable):
                     await client.publish(mailbox.topic, b"x", message_id="x", within_s=1.0)

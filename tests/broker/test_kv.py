@@ -73,9 +73,9 @@ def test_a_write_that_was_overwritten_before_its_answer_is_undecided(tmp_path: P
             store = client._store.current
             assert isinstance(store, JetStreamStore)
             with pytest.raises(StoreUnavailable):
-                await store._ours(LEDGER, "k", "an id that was overwritten", True)
+                await store._on_wrong_revision(LEDGER, "k", "an id that was overwritten", True)
             with pytest.raises(Conflict):
-                await store._ours(LEDGER, "k", "an id that was never sent", False)
+                await store._on_wrong_revision(LEDGER, "k", "an id that was never sent", False)
 
     asyncio.run(play())
 
@@ -162,8 +162,8 @@ def test_a_frozen_server_raises_store_unavailable(
             revision = await client.store.put(LEDGER, "k", b"a")
             assert real.server.pid is not None
             await freeze(real.server.pid)
-            monkeypatch.setattr(kv, "WAIT_S", 0.4)
-            monkeypatch.setattr(kv, "TRY_S", 0.2)
+            monkeypatch.setattr(kv, "CALL_TIMEOUT_S", 0.4)
+            monkeypatch.setattr(kv, "TRY_TIMEOUT_S", 0.2)
             try:
                 for verb in (
                     client.store.get(LEDGER, "k"),

@@ -185,8 +185,8 @@ def test_a_frozen_server_raises_store_unavailable(
             fence = await taken(client.store)
             assert real.server.pid is not None
             await freeze(real.server.pid)
-            monkeypatch.setattr(kv, "WAIT_S", 0.6)
-            monkeypatch.setattr(kv, "TRY_S", 0.2)
+            monkeypatch.setattr(kv, "CALL_TIMEOUT_S", 0.6)
+            monkeypatch.setattr(kv, "TRY_TIMEOUT_S", 0.2)
             try:
                 with pytest.raises(StoreUnavailable):
                     await client.store.record(LEDGER, rows(keys), fence)

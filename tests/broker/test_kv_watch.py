@@ -176,7 +176,7 @@ def test_a_stream_that_was_made_again_is_watched_from_its_start(tmp_path: Path) 
 def test_a_watch_that_cannot_start_raises_and_reports_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watch, "BEGIN_S", 0.5)
+    monkeypatch.setattr(watch, "BEGIN_TIMEOUT_S", 0.5)
 
     async def play() -> None:
         async with serving(tmp_path) as real:
@@ -208,7 +208,7 @@ def test_stopping_a_client_ends_its_watch_and_its_consumer_expires(tmp_path: Pat
             await peer.store.put(LEASES, "a", b"1")
             page = await peer._api.call(f"CONSUMER.LIST.{STREAM}")
             (config,) = [one["config"] for one in page["consumers"]]
-            assert config["inactive_threshold"] == watch.UNHEARD_S * watch.SECOND
+            assert config["inactive_threshold"] == watch.CONSUMER_INACTIVE_S * watch.SECOND
             await client.start()
             await peer.store.put(LEASES, "a", b"2")
             assert reported == []

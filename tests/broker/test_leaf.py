@@ -228,7 +228,7 @@ def test_a_leaf_with_a_wrong_secret_is_refused_with_the_reason(
     tmp_path: Path, secret: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The members' own secret does not admit a leaf either."""
-    monkeypatch.setattr(opening, "CLUSTER_S", 3.0)
+    monkeypatch.setattr(opening, "CLUSTER_WAIT_S", 3.0)
 
     async def play() -> None:
         async with hub_with(tmp_path) as (hub, _):
@@ -243,7 +243,7 @@ def test_a_leaf_with_a_wrong_secret_is_refused_with_the_reason(
 def test_a_leaf_without_members_names_the_address_it_tried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(opening, "CLUSTER_S", 3.0)
+    monkeypatch.setattr(opening, "CLUSTER_WAIT_S", 3.0)
 
     async def play() -> None:
         hub = Hub(tmp_path)

@@ -24,7 +24,7 @@ async def after(client, place):
 
 
 def test_heads_and_counts_agree_with_the_letters_and_load_no_body(tmp_path, monkeypatch):
-    monkeypatch.setattr(header_reader, "PAGE", 4)
+    monkeypatch.setattr(header_reader, "PAGE_SIZE", 4)
 
     async def play():
         async with connected(tmp_path) as client:
@@ -39,7 +39,7 @@ def test_heads_and_counts_agree_with_the_letters_and_load_no_body(tmp_path, monk
             letters = await client.dead_letters(99)
             heads = [head_of(letter) for letter in letters]
 
-            monkeypatch.setattr(stream_reader, "MOST", 3)
+            monkeypatch.setattr(stream_reader, "MAX_MESSAGES_PER_REPLY", 3)
             received = client._connection._client.stats
             before = received["in_bytes"]
             for limit in (1, 6, 12, 99):

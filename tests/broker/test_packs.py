@@ -12,7 +12,7 @@ from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.packs import erasure, format, reader
-from crewlet.broker.jetstream.stream_reader import PAGE
+from crewlet.broker.jetstream.stream_reader import PAGE_SIZE
 from crewlet.broker.subjects import matches
 from crewlet.events.ids import LocalId, derived_id, new_id
 from tests.broker.cluster import answered
@@ -108,8 +108,8 @@ def test_events_that_wait_share_a_write_and_subscribers_get_each_on_its_subject(
 @on_one_and_three
 @pytest.mark.certifies(3900, 3902)
 def test_readers_get_the_same_order_after_erasures_and_a_kill(tmp_path, servers, monkeypatch):
-    monkeypatch.setattr("crewlet.broker.jetstream.stream_reader.PAGE", 5)
-    monkeypatch.setattr(reader, "PAGE", 5)
+    monkeypatch.setattr("crewlet.broker.jetstream.stream_reader.PAGE_SIZE", 5)
+    monkeypatch.setattr(reader, "PAGE_SIZE", 5)
 
     async def play():
         async with broker(tmp_path, servers) as (new_client, kill), started(new_client()) as client:
@@ -176,7 +176,7 @@ def test_an_erasure_that_dies_after_storing_the_rest_is_found_again(tmp_path, mo
 
 @pytest.mark.certifies(3902)
 def test_a_read_that_overlaps_an_erasure_misses_no_other_event(tmp_path, monkeypatch):
-    monkeypatch.setattr("crewlet.broker.jetstream.stream_reader.PAGE", 3)
+    monkeypatch.setattr("crewlet.broker.jetstream.stream_reader.PAGE_SIZE", 3)
 
     async def play():
         async with connected(tmp_path) as client:
@@ -291,7 +291,7 @@ def test_no_event_is_confirmed_before_the_server_has_its_pack(tmp_path):
 def test_packs_are_bounded_and_a_large_event_goes_alone(tmp_path):
     async def play():
         async with connected(tmp_path) as client:
-            small = [(STARTED, b"%d" % at) for at in range(2 * PAGE)]
+            small = [(STARTED, b"%d" % at) for at in range(2 * PAGE_SIZE)]
             await burst(client, small)
             assert await messages(client) == 1 + 4
             await burst(client, [(ACTED, b"x" * 16_000)] * 41)

@@ -82,7 +82,7 @@ def test_queued_mail_is_handled_while_new_mail_is_refused(tmp_path, monkeypatch)
 @pytest.mark.real
 @pytest.mark.field("D3")
 def test_a_server_that_cannot_restart_ends_the_node_with_its_words(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(embedded, "TRIES", 3)
+    monkeypatch.setattr(embedded, "MAX_FAILURES", 3)
     monkeypatch.setattr("crewlet.node.node.FLUSH_S", 0.01)
 
     async def play() -> None:
@@ -103,7 +103,7 @@ def test_a_server_that_cannot_restart_ends_the_node_with_its_words(tmp_path, mon
 @pytest.mark.real
 @pytest.mark.field("D3")
 def test_a_server_that_logs_a_write_error_is_restarted(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(embedded, "LOOK_S", 0.02)
+    monkeypatch.setattr(embedded, "CHECK_EVERY_S", 0.02)
 
     async def play() -> None:
         async with serving(tmp_path) as real:
@@ -127,7 +127,7 @@ def test_a_server_is_restarted_when_a_full_disk_has_a_little_space(tmp_path, mon
 
     monkeypatch.setattr(space, "disk_usage", usage)
     monkeypatch.setattr(embedded, "DiskWatch", functools.partial(embedded.DiskWatch, usage=usage))
-    monkeypatch.setattr(embedded, "LOOK_S", 0.02)
+    monkeypatch.setattr(embedded, "CHECK_EVERY_S", 0.02)
     monkeypatch.setattr(embedded, "HEALTHY_S", 0.1)
 
     async def play() -> None:

@@ -35,7 +35,7 @@ def on_two_clients(request, tmp_path):
 @pytest.mark.real
 @pytest.mark.parametrize("own", [topics.inbound(), topics.reflect_of("dev")], ids=str)
 def test_a_broadcast_is_not_stored_and_another_group_is_noticed(on_two_clients, own, monkeypatch):
-    monkeypatch.setattr(topic_groups, "KEPT_S", 600.0)  # only the server's report ends it
+    monkeypatch.setattr(topic_groups, "CACHE_S", 600.0)  # only the server's report ends it
 
     async def test(one, other):
         heard = []

@@ -20,7 +20,7 @@ from crewlet.broker.jetstream.backups import restore, snapshots
 from crewlet.broker.jetstream.backups.snapshot_file import Chunk
 from crewlet.broker.jetstream.wire.api import Api
 from crewlet.broker.settings import StreamSettings
-from crewlet.broker.snapshots import PLAN, STAGED, Plan
+from crewlet.broker.snapshots import MANIFEST_FILE, RESTORE_FOLDER, RestoreManifest
 from crewlet.errors import BrokerRefused
 from crewlet.node.tables import all_tables
 from crewlet.storage.statelog.retention.rows import RETENTION
@@ -49,12 +49,12 @@ async def running(data):
 
 
 async def stage(broker, data, **more):
-    (folder := data / STAGED).mkdir(parents=True)
+    (folder := data / RESTORE_FOLDER).mkdir(parents=True)
     streams = [
         one async for one in broker.snapshot(folder, events=True, tables=all_tables(), **more)
     ]
-    plan = Plan(created=datetime.now(UTC), streams=tuple(streams))
-    (folder / PLAN).write_bytes(msgspec.json.encode(plan))
+    plan = RestoreManifest(created=datetime.now(UTC), streams=tuple(streams))
+    (folder / MANIFEST_FILE).write_bytes(msgspec.json.encode(plan))
 
 
 @in_loop
@@ -134,7 +134,7 @@ async def test_a_restore_that_was_cut_off_goes_on_and_has_the_waiting_mail(tmp_p
             assert [one.body for one in await broker.peek(mailbox, 10)] == [b"waits"]
         assert [one.key for one in await broker.store.list(PAUSES)] == ["dev"]
         assert [one.key for one in await broker.store.list(RETENTION)] == ["floor.log"]
-    assert not (tmp_path / "new" / STAGED).exists()
+    assert not (tmp_path / "new" / RESTORE_FOLDER).exists()
 
 
 @in_loop
@@ -147,14 +147,14 @@ async def test_a_restore_overwrites_no_broker(tmp_path):
         assert (await broker.store.get(PAUSES, "dev")).value == b"after the backup"
     async with running(tmp_path / "other"):
         pass
-    (tmp_path / "aside" / STAGED).rename(tmp_path / "other" / STAGED)
+    (tmp_path / "aside" / RESTORE_FOLDER).rename(tmp_path / "other" / RESTORE_FOLDER)
     with pytest.raises(BrokerRefused, match="made after the backup"):
         async with running(tmp_path / "other"):
             pass
 
 
 def restorer(broker, data):
-    one = restore.Restore(broker._api, broker._topology, data / STAGED)
+    one = restore.Restore(broker._api, broker._topology, data / RESTORE_FOLDER)
     one.announce()
     return one
 
@@ -218,7 +218,7 @@ async def test_logins_are_left_out_and_the_rows_beside_them_keep_their_order(tmp
             last = await broker.store.put(TOKENS, key, key.encode())
         await broker.store.delete(TOKENS, "revoked")
         await stage(broker, tmp_path / "new")
-    saved = b"".join(path.read_bytes() for path in (tmp_path / "new" / STAGED).iterdir())
+    saved = b"".join(path.read_bytes() for path in (tmp_path / "new" / RESTORE_FOLDER).iterdir())
     assert not any(secret in saved for secret in secrets)
     async with running(tmp_path / "new") as broker:
         await stage(broker, tmp_path / "newer")
@@ -245,7 +245,7 @@ async def test_a_stream_that_cannot_be_copied_is_named_and_the_rest_restored(tmp
             await broker.store.put(bucket, "dev", b"kept")
         await stage(broker, tmp_path / "new", missing=missing)
     assert missing == {names.AGENT: "a bad block", "KV_crewlet_runs": "a bad block"}
-    assert not any(path.stem in missing for path in (tmp_path / "new" / STAGED).iterdir())
+    assert not any(path.stem in missing for path in (tmp_path / "new" / RESTORE_FOLDER).iterdir())
     async with running(tmp_path / "new") as broker:
         assert (await broker.store.get(PAUSES, "dev")).value == b"kept"
         assert await broker.store.get(RUNS, "dev") is None
@@ -261,7 +261,7 @@ async def test_the_member_that_restores_a_cluster_starts(tmp_path):
     cluster = Cluster(tmp_path)
     try:
         await cluster.start()
-        restoring = client_of(cluster.servers[0], "node-1", staged=tmp_path / STAGED)
+        restoring = client_of(cluster.servers[0], "node-1", staged=tmp_path / RESTORE_FOLDER)
         async with started(restoring) as broker:
             waiting = await answered(lambda: broker.peek(INBOX, 10))
     finally:

@@ -13,7 +13,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from actors.watchdog import STALLED
+from actors.watchdog import STALLED_EXIT_CODE
 from tests.chaos.fleet import Fleet
 from tests.chaos.plan import Budget, Fault, Kind, comes, draw_failpoint
 from tests.chaos.processes import Life, NodeProcess, until
@@ -283,10 +283,10 @@ class Nemesis:
 
     def _woke_stalled(self, node: NodeProcess, life: Life) -> bool:
         """Whether the node's watchdog ended it after a SIGSTOP, or on a busy machine."""
-        if self._busy and life.code == STALLED:
+        if self._busy and life.code == STALLED_EXIT_CODE:
             return True
         stops = [one for one in self.done if one.kind == "stop" and one.victim == node.name]
-        return life.code == STALLED and any(
+        return life.code == STALLED_EXIT_CODE and any(
             life.began < one.began and (one.ended or life.ended) > life.ended - SLACK_S
             for one in stops
         )

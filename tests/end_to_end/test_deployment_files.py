@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from crewlet.broker.factory import CLUSTER_S
+from crewlet.broker.factory import CLUSTER_WAIT_S
 from crewlet.company import load_node_settings
 from tests.broker.cluster import SECRET
 
@@ -27,7 +27,7 @@ def test_the_manifest_fits_its_node_file(tmp_path: Path) -> None:
     assert settings.stream.cluster.peers == tuple(f"{host}:{ports['cluster']}" for host in hosts)
     assert pod["terminationGracePeriodSeconds"] >= settings.drain_timeout_s + 10
     startup = container["startupProbe"]
-    assert startup["periodSeconds"] * startup["failureThreshold"] > CLUSTER_S
+    assert startup["periodSeconds"] * startup["failureThreshold"] > CLUSTER_WAIT_S
 
 
 @pytest.mark.field("A17.13")

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from actors.watchdog import STALLED
+from actors.watchdog import STALLED_EXIT_CODE
 from tests.end_to_end.commands import node_file
 from tests.end_to_end.harness import Company, until
 
@@ -40,7 +40,7 @@ def test_a_handler_that_blocks_the_loop_ends_its_node_and_its_mail_is_worked(
     try:
         node.send("dev", "hello")
         until(lambda: node.process.poll() is not None, 30.0, why="its watchdog ends it")
-        assert node.process.returncode == STALLED == 75
+        assert node.process.returncode == STALLED_EXIT_CODE == 75
         assert "stood still" in company.log.read_text()
         node = company.start(*lease)
         rows = until(lambda: node.events("agent_turn_completed"), 30.0, why="it is worked")
@@ -60,6 +60,6 @@ def test_mail_that_waits_at_the_start_and_blocks_the_loop_ends_the_node(tmp_path
         node.send("dev", "hello")
     node = company.start(*lease, wait=False)
     try:
-        assert node.process.wait(30) == STALLED
+        assert node.process.wait(30) == STALLED_EXIT_CODE
     finally:
         node.end()

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import apsw
 import pytest
 
-from crewlet.broker.snapshots import PLAN, STAGED, StreamCopy
+from crewlet.broker.snapshots import MANIFEST_FILE, RESTORE_FOLDER, StreamCopy
 from crewlet.errors import NodeRefused
 from crewlet.storage.statelog.retention import backup, files
 from crewlet.storage.statelog.retention.backup import BadBackup, Manifest
@@ -17,7 +17,7 @@ from tests.inbound.inbound_bench import START
 from tests.storage.statelog.replicas import with_fleet
 
 DOMAINS = {NAME: REGISTERS}
-PARTS = {f"{NAME}.db": "state", "JOBS.stream": STAGED, "2026-03-01.db": "record.of-a"}
+PARTS = {f"{NAME}.db": "state", "JOBS.stream": RESTORE_FOLDER, "2026-03-01.db": "record.of-a"}
 OLD = {f"{NAME}.db": b"old rows", f"{NAME}.db-wal": b"old commits"}
 
 
@@ -82,7 +82,7 @@ async def test_no_damaged_part_is_put_to_use(fleet, tmp_path, part, synced):
     with pytest.raises(BadBackup, match="changed while"):
         restore(folder, manifest, data := old_node(tmp_path / "data"))
     assert {name: (data / "state" / name).read_bytes() for name in OLD} == OLD
-    assert (data / STAGED / PLAN).exists() == (part in OLD)
+    assert (data / RESTORE_FOLDER / MANIFEST_FILE).exists() == (part in OLD)
     (folder / part).unlink()
     with pytest.raises(BadBackup, match="unusable"):
         backup.verify(folder, DOMAINS)
@@ -103,7 +103,9 @@ async def test_a_restore_that_stops_at_any_sync_leaves_no_half_in_use(fleet, tmp
             break
         except IndexError:
             done = restored(folder, data)
-        assert (data / STAGED / PLAN).exists() == (syncs >= 3), "the parts and the plan come first"
+        assert (data / RESTORE_FOLDER / MANIFEST_FILE).exists() == (syncs >= 3), (
+            "the parts and the plan come first"
+        )
         contents = {path.read_bytes() for path in (data / "state").iterdir()}
         assert contents >= set(OLD.values())
         if f"{NAME}.db" in done:

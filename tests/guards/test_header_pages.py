@@ -5,13 +5,19 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from crewlet.broker.jetstream.header_reader import PAGE, HeaderReader
+from crewlet.broker.jetstream.header_reader import PAGE_SIZE, HeaderReader
 from tests.guards.virtual import virtual
 
 
 @pytest.mark.parametrize(
     ("counted", "pages"),
-    [(PAGE + 1, [PAGE, 1]), (PAGE + 5, [PAGE, 2]), (PAGE, [PAGE]), (3, [0]), (0, [])],
+    [
+        (PAGE_SIZE + 1, [PAGE_SIZE, 1]),
+        (PAGE_SIZE + 5, [PAGE_SIZE, 2]),
+        (PAGE_SIZE, [PAGE_SIZE]),
+        (3, [0]),
+        (0, []),
+    ],
 )
 @virtual
 async def test_the_read_ends_at_the_count_or_at_a_short_page(counted, pages):

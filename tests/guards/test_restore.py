@@ -26,7 +26,7 @@ from crewlet.broker.jetstream.wire.api import (
     ApiError,
 )
 from crewlet.broker.jetstream.wire.connection import NoResponders
-from crewlet.broker.snapshots import PLAN, Plan, StreamCopy, file_of
+from crewlet.broker.snapshots import MANIFEST_FILE, RestoreManifest, StreamCopy, file_of
 from crewlet.errors import BrokerRefused
 from tests.guards.virtual import now, virtual
 
@@ -208,7 +208,7 @@ class Server:
 def staged(tmp_path, monkeypatch):
     """Returns a new folder with the backup."""
     monkeypatch.setattr(restore, "time", SimpleNamespace(monotonic=now))
-    monkeypatch.setattr(restore, "LOOK_S", 1)
+    monkeypatch.setattr(restore, "POLL_S", 1)
     numbers = itertools.count()
 
     def stage():
@@ -217,8 +217,8 @@ def staged(tmp_path, monkeypatch):
             snapshot_file.append(file_of(folder, name), frames)
         facts = {"at": BACKUP, "messages": 1, "bytes": len(LARGE), "sha256": ""}
         copies = tuple(StreamCopy(stream=name, **facts) for name in FRAMES)
-        plan = Plan(created=BACKUP, streams=copies, logs=("ours",))
-        (folder / PLAN).write_bytes(msgspec.json.encode(plan))
+        plan = RestoreManifest(created=BACKUP, streams=copies, logs=("ours",))
+        (folder / MANIFEST_FILE).write_bytes(msgspec.json.encode(plan))
         return folder
 
     return stage
@@ -314,7 +314,7 @@ async def test_a_restore_overwrites_no_data(staged, name, created, log, messages
     else:
         with pytest.raises(BrokerRefused, match=result):
             await node.run()
-        assert (folder / PLAN).exists()
+        assert (folder / MANIFEST_FILE).exists()
     assert server.content() == (before | WHOLE if result == "restored" else before)
 
 

@@ -68,7 +68,7 @@ async def test_a_message_stays_while_its_dead_letter_is_not_stored():
 
 
 def test_only_the_latest_requeues_are_remembered(monkeypatch):
-    monkeypatch.setattr(settle, "BACK", 2)
+    monkeypatch.setattr(settle, "MAX_REMEMBERED_REQUEUES", 2)
     log = DeliveryLog()
     for position in range(3):
         log.record_verdict(position, Requeue())

@@ -13,7 +13,7 @@ from actors.delivery import Ack
 from crewlet import topics
 from crewlet.events import types
 from crewlet.turn import Suspend, Turn
-from crewlet.turns.runs.events import said
+from crewlet.turns.runs.events import control_message
 from tests.node.conversing import COMPANY, Talk, talking
 
 STUDIO = COMPANY + "  - {name: Qa, handle: qa}\n  - {name: Ops, handle: ops}\n"
@@ -47,7 +47,7 @@ def test_a_work_item_follows_a_question_its_answer_and_a_run() -> None:
         scene.work = work
         await scene.comment(7, "please look")
         await asyncio.sleep(60)
-        end = said(types.RUN_COMPLETED, "r1", "built", scene.node.clock.now())
+        end = control_message(types.RUN_COMPLETED, "r1", "built", scene.node.clock.now())
         await scene.node.queue.publish(topics.control("dev"), end)
         await asyncio.sleep(60)
         started = await bodies(scene, types.AGENT_TURN_STARTED)

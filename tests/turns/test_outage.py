@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from actors.delivery import MAX_DELIVERIES
 from crewlet.turns.outages.rules import (
-    FIRST_S,
+    FIRST_WAIT_S,
     JITTER,
     LONGEST_ASKED_S,
     LONGEST_FREE_S,
@@ -62,7 +62,7 @@ def test_a_falsely_successful_probe_does_not_shorten_the_backoff() -> None:
     outage, deliveries = begun(), 1
     while outage.next_at < START + timedelta(days=1):
         outage, deliveries = again(outage), deliveries + 1
-        assert outage.wait_s == FIRST_S * 2 ** (deliveries - 1)
+        assert outage.wait_s == FIRST_WAIT_S * 2 ** (deliveries - 1)
     assert deliveries < MAX_DELIVERIES
 
 
@@ -83,7 +83,7 @@ def test_the_wait_is_never_shorter_than_retry_after(steps: list[tuple[bool, floa
     for free, asked_s, draw in steps:
         step = probed if free else failed
         outage = step(outage, at=outage.next_at, reason="r", retry_after_s=asked_s, draw=draw)
-        least_s = max(FIRST_S, min(asked_s, LONGEST_ASKED_S))
+        least_s = max(FIRST_WAIT_S, min(asked_s, LONGEST_ASKED_S))
         assert outage.wait_s >= least_s
         if free:
             assert outage.wait_s <= max(LONGEST_FREE_S, least_s) * (1 + JITTER)
@@ -98,14 +98,14 @@ def test_retry_after_is_honoured_with_and_without_a_probe() -> None:
 
 def test_an_absurd_retry_after_is_clamped() -> None:
     assert begun(10**12).wait_s == LONGEST_ASKED_S
-    assert begun(-5.0).wait_s == FIRST_S
+    assert begun(-5.0).wait_s == FIRST_WAIT_S
 
 
 def test_a_failure_long_after_the_planned_probe_starts_a_new_outage() -> None:
     outage = again(begun())
     soon, late = again(outage, later_s=3000), again(outage, later_s=4000)
     assert (soon.spent, soon.since) == (3, START)
-    assert (late.spent, late.wait_s) == (1, FIRST_S)
+    assert (late.spent, late.wait_s) == (1, FIRST_WAIT_S)
     assert late.since == late.at > START
 
 
@@ -122,4 +122,4 @@ def test_the_jitter_spreads_seats_and_is_the_same_in_each_run() -> None:
     assert all(0 <= draw < 1 for draw in draws)
     assert len({round(draw, 1) for draw in draws}) > 8
     assert draw_of("dev", None) != draw_of("dev", begun())
-    assert begun(draw=1.0).wait_s == FIRST_S * (1 + JITTER)
+    assert begun(draw=1.0).wait_s == FIRST_WAIT_S * (1 + JITTER)

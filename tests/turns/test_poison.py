@@ -11,7 +11,7 @@ from actors.delivery import Ack, Defer, Nak
 from crewlet.handlers import wrap
 from crewlet.turn import Outcome, Turn, Unavailable
 from crewlet.turns.contract.handler import provider_of
-from crewlet.turns.outages.poison import MOST, PATIENCE, PROVEN, PoisonDetector
+from crewlet.turns.outages.poison import FAILURES_TO_BLAME, MAX_SUSPECTS, PATIENCE, PoisonDetector
 from crewlet.turns.outages.provider_health import PROVIDER
 from crewlet.turns.settling.settler import CHOKES
 from tests.inbound.inbound_bench import event
@@ -35,7 +35,7 @@ def test_a_message_is_blamed_after_three_proofs_if_the_last_is_fresh(
             detector.worked("ops", "p", ("other",), nth - 0.5)
         proven += proof
         blamed = detector.failed("dev", "p", "m", float(nth))
-        if proof and proven >= PROVEN:
+        if proof and proven >= FAILURES_TO_BLAME:
             assert blamed == "message"
         else:
             assert blamed == ("unclear" if (nth + 1) % PATIENCE == 0 else "provider")
@@ -47,7 +47,7 @@ def test_without_a_provider_name_only_the_seats_own_turns_count() -> None:
         detector.worked("ops", "other", (), nth + 0.1)
         detector.worked("qa", "", (), nth + 0.2)
         assert detector.failed("dev", "", "m", float(nth)) == "provider"
-    for nth in range(5, 5 + PROVEN):
+    for nth in range(5, 5 + FAILURES_TO_BLAME):
         detector.worked("dev", "", ("another",), nth + 0.5)
         blamed = detector.failed("dev", "", "m", nth + 0.9)
     assert blamed == "message"
@@ -69,7 +69,7 @@ def test_the_oldest_suspect_is_dropped_at_the_limit() -> None:
     detector = PoisonDetector()
     for nth in range(PATIENCE - 1):
         detector.failed("dev", "p", "m", float(nth))
-    for other in range(MOST):
+    for other in range(MAX_SUSPECTS):
         detector.failed("dev", "p", f"m{other}", 20.0)
     assert detector.failed("dev", "p", "m", 30.0) == "provider", "the count starts again"
 
@@ -111,7 +111,7 @@ def test_a_rejected_message_gets_a_nak_and_does_not_hold_the_seat() -> None:
 def test_a_rejected_message_is_not_blamed_for_a_later_outage() -> None:
     async def play(pipeline: ProviderPipeline) -> None:
         pipeline.handler = Rejecting("M")  # type: ignore[method-assign]
-        for n in range(PROVEN + 1):
+        for n in range(FAILURES_TO_BLAME + 1):
             await pipeline.run(event("M"))
             await asyncio.sleep(60)
             await pipeline.run(event(f"good {n}"))

@@ -9,7 +9,7 @@ from typing import Final
 from actors.simulation.checkers.checker import Audit, Checker, Fail, Rules
 from actors.simulation.history import Record
 
-OBEYED_S: Final = 1.0
+COMMAND_DEADLINE_S: Final = 1.0
 """Deadline for a command on a healthy node."""
 
 SETTLE_S: Final = 30.0
@@ -17,7 +17,7 @@ SETTLE_S: Final = 30.0
 
 
 class Control(Checker):
-    """Checks that each command is handled within OBEYED_S.
+    """Checks that each command is handled within COMMAND_DEADLINE_S.
 
     That time starts once the command is stored, its seat has an owner, and no fault is recent.
     """
@@ -45,7 +45,7 @@ class Control(Checker):
             return
         healthy_since = max(self._troubled.get(record.node, 0.0), self._troubled.get("", 0.0))
         since = max(stored, self._granted.get(record.seat, 0.0), healthy_since)
-        if record.t > since + OBEYED_S:
+        if record.t > since + COMMAND_DEADLINE_S:
             waited = record.t - since
             self.fail("S21", f"{record.msg} waited {waited:.3f} s in {record.seat}'s control")
 

@@ -211,7 +211,7 @@ class Liveness(Checker):
         settled = self.calm is not None and now >= self.calm + self.rules.lost_s
         for seat, holder in self._holders.items():
             checked = settled and not self._steady and alive.get(holder.process)
-            seq = self._neglected(seat, holder, now) if checked else None
+            seq = self._first_neglected(seat, holder, now) if checked else None
             if seq is None:
                 holder.idle_since = None
             elif holder.idle_since is None:
@@ -220,7 +220,7 @@ class Liveness(Checker):
                 holder.idle_since = float("inf")
                 self.fail("L3", f"{seat} {seq} waits although {holder.process} is idle")
 
-    def _neglected(self, seat: str, holder: _Holder, now: float) -> int | None:
+    def _first_neglected(self, seat: str, holder: _Holder, now: float) -> int | None:
         """The first message that the holder should fetch now, if it has nothing else to do."""
         if holder.in_flight or holder.holds or holder.deferred:
             return None

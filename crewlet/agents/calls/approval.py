@@ -33,9 +33,9 @@ class CallApprovals:
 
     async def check(self, request: CallRequest) -> ToolResult | Parked | None:
         """Ask for approval if the call needs it. Returns None if the call may be made."""
-        asked = AskedCalls(self._log, self._turn.turn_id)
+        asked_calls = AskedCalls(self._log, self._turn.turn_id)
         digest = call_digest(request.tool.name, request.arguments)
-        if not (asked.has(digest) or await self._needs_approval(request)):
+        if not (asked_calls.has(digest) or await self._needs_approval(request)):
             return None
         if self._agents is None or self._agents.approvals is None:
             return ToolResult("Not called: this node cannot ask for an approval.", failed=True)
@@ -49,14 +49,14 @@ class CallApprovals:
             return shown
         call = replace(request.call, arguments=json.dumps(shown, ensure_ascii=False))
         fence = fence_of(self._turn)
-        await asked.asking(digest)
+        await asked_calls.asking(digest)
         match await self._agents.approvals.decide(self._turn, call, key, fence=fence):
             case Approved():
-                await asked.approved(digest)
+                await asked_calls.approved(digest)
                 return None
             case Refused() as refusal:
                 self.refused.add(request.call.id)
-                await asked.refused(digest)
+                await asked_calls.refused(digest)
                 return ToolResult(refusal.text, failed=True)
             case Parked() as parked:
                 return parked

@@ -83,7 +83,7 @@ async def briefing_for(
     with session.log.guarded():
         situation = {} if agents is None else await _situation(turn, agents, now)
     if tells_posting and (posts or not _continues_task(turn)):
-        situation = {ANSWER: _posting(turn, offered, tools=tools, posts=posts), **situation}
+        situation = {ANSWER: _audience_text(turn, offered, tools=tools, posts=posts), **situation}
     built_in = tools_for(colleagues, may_be_silent=may_be_silent)
     built_in += [ask_person_tool()] if people else []
     return Briefing(
@@ -91,7 +91,7 @@ async def briefing_for(
         situation=situation,
         now=now,
         tools=offered,
-        definitions=[*built_in, *map(definition_of, _shown(offered))] if tools else [],
+        definitions=[*built_in, *map(definition_of, _tools_to_offer(offered))] if tools else [],
         people=people,
         posts=posts,
         may_be_silent=may_be_silent or posts,
@@ -121,7 +121,7 @@ async def keep_tools(session: AgentSession, definitions: Sequence[Mapping[str, A
         await session.log.stage(Note(key=TOOLS, text=text))
 
 
-def _shown(tools: Sequence[Tool]) -> list[Tool]:
+def _tools_to_offer(tools: Sequence[Tool]) -> list[Tool]:
     """Return the tools to offer now, those that all seats share first.
 
     A provider caches the start of a request, so this order lets seats share that cache. A tool's
@@ -131,7 +131,7 @@ def _shown(tools: Sequence[Tool]) -> list[Tool]:
     return sorted(needed, key=lambda tool: (tool.needed is True, bool(tool.server)))
 
 
-def _posting(turn: Turn, offered: Sequence[Tool], *, tools: bool, posts: bool) -> str:
+def _audience_text(turn: Turn, offered: Sequence[Tool], *, tools: bool, posts: bool) -> str:
     """Return the text that tells the model who will see its answer. It may be empty."""
     if posts:
         return prompt.POSTED if tools else prompt.POSTED_WITHOUT_TOOLS
@@ -153,8 +153,8 @@ def _continues_task(turn: Turn) -> bool:
 async def _situation(turn: Turn, agents: AgentServices, now: datetime) -> dict[str, str]:
     """Return the texts that change between turns, by topic: the briefing notes and the time."""
     texts = [await text_for(turn) for text_for in agents.briefing]
-    told = [prompt.FeatureBriefing(data=one) if isinstance(one, str) else one for one in texts]
-    notes = "\n\n".join(filter(None, map(str, told)))
+    briefings = [prompt.FeatureBriefing(data=one) if isinstance(one, str) else one for one in texts]
+    notes = "\n\n".join(filter(None, map(str, briefings)))
     return {
         NOTES: notes and f"{NOTES_HEADING}\n{notes}",
         TIME: prompt.time_text(now, agents.company().timezone),

@@ -119,8 +119,8 @@ class CallExecutor:
         tool = request.tool
         if 0 < tool.max_calls <= self._reads[tool.name]:
             return ToolResult(f"Not called: {call_limit(tool)}.", failed=True)
-        if (instead := await self._checked(request)) is not None:
-            return instead
+        if (substitute := await self._refusal_or_wait(request)) is not None:
+            return substitute
         self._reads[tool.name] += 1
         if self._log.state.trusted and tool.name not in TRUSTED_TOOLS:
             # Before the call, so that no crash leaves a stranger's text in a trusted log.
@@ -158,8 +158,8 @@ class CallExecutor:
                 return ToolResult(f"Not called: {reason}.", failed=True)
             case Make(key, repeats):
                 # The `begun` row of a repeated call shows that it was approved.
-                if not repeats and (instead := await self._checked(request)) is not None:
-                    return instead
+                if not repeats and (substitute := await self._refusal_or_wait(request)) is not None:
+                    return substitute
                 return await self._make(request, digest, key)
 
     async def _make(self, request: CallRequest, digest: str, key: str) -> ToolResult | Parked:
@@ -237,13 +237,13 @@ class CallExecutor:
             # The source may have raised after its effect.
             return ToolResult(reason, failed=True, unknown=True)
 
-    async def _checked(self, request: CallRequest) -> ToolResult | Parked | None:
+    async def _refusal_or_wait(self, request: CallRequest) -> ToolResult | Parked | None:
         """Return None if the call may be made, else what its caller gets instead."""
         tool = request.tool
         may_save_a_mask = tool.server and tool.writes and not request.by_code
         if may_save_a_mask and self._repeats_mask(request.arguments):
             return ToolResult(KEEP_SECRET, failed=True)
         for check in self._agents.call_checks if self._agents and not request.by_code else ():
-            if (instead := await check(self._turn, request.call, request.context)) is not None:
-                return instead
+            if (substitute := await check(self._turn, request.call, request.context)) is not None:
+                return substitute
         return await self.approvals.check(request)

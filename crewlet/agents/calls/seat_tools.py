@@ -83,8 +83,8 @@ class SeatTools:
         tools = self.listed
         if len(tools) == len(allowed):
             return
-        if (found := withheld.by_setting(tools, allowed)) != state.withheld:
-            state.withheld = found
+        if (by_setting := withheld.by_setting(tools, allowed)) != state.withheld:
+            state.withheld = by_setting
             if self._is_log_open():
                 await self._log.stage(Note(key=withheld.WITHHELD, text=withheld_in(state)))
 

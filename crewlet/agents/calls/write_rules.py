@@ -87,8 +87,8 @@ def decide_write(
         max_writes = MAX_CODE_WRITES
     if max_writes is not None and tool.name not in exempt and counted >= max_writes:
         return OverLimit(_write_limit(max_writes, counted, tools))
-    made = sum(one.tool == tool.name and one.status != "failed" for one in writes)
-    if 0 < tool.max_calls <= made:
+    count = sum(one.tool == tool.name and one.status != "failed" for one in writes)
+    if 0 < tool.max_calls <= count:
         return OverLimit(call_limit(tool))
     return Make(unknown[-1].key if unknown else "")
 

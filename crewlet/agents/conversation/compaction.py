@@ -45,10 +45,10 @@ ENOUGH: Final = 0.6
 WORTH_A_SUMMARY: Final = 0.1
 """A smaller share of the context is not summarised, so that not every round pays for a summary."""
 
-PINNED: Final = 0.25
+PINNED_SHARE: Final = 0.25
 """The share of the context that keeps earlier messages word for word, beside the summary."""
 
-FULL: Final = 0.9
+FULL_SHARE: Final = 0.9
 """A prompt above this share of the context leaves no room for an answer."""
 
 ALWAYS_FITS_BYTES: Final = 4096
@@ -172,7 +172,9 @@ class Compactor:
         failure = await self._compact(KEPT_ROUNDS, progress, context)
         # If that was too little, keep one round. A turn without rounds may then keep none.
         for kept in (1,) if self._log.rounds else (1, 0):
-            if failure is None and self._size() > FULL * context:  # a server might cut it silently
+            if (
+                failure is None and self._size() > FULL_SHARE * context
+            ):  # a server might cut it silently
                 failure = await self._compact(kept, progress, context)
         return failure
 
@@ -218,7 +220,7 @@ class Compactor:
         }
 
     def _fixed_prompt_fills_context(self) -> bool:
-        return sum(self._fixed_parts().values()) >= FULL * self._context_bytes
+        return sum(self._fixed_parts().values()) >= FULL_SHARE * self._context_bytes
 
     async def _fixed_prompt_fits(self) -> bool:
         """Whether the model accepts a request without any history.
@@ -253,10 +255,10 @@ class Compactor:
         rest = messages[cut:]
         short = with_short_results(old)
         is_enough = self._request_bytes([*short, *rest]) <= ENOUGH * context
-        room = PINNED * context
-        if not kept and (free := FULL * context - self._request_bytes(rest)) > 0:
+        room = PINNED_SHARE * context
+        if not kept and (free := FULL_SHARE * context - self._request_bytes(rest)) > 0:
             room = min(room, free / 2)  # a long new input comes before what was said earlier
-        pinned = _pinned(messages, cut, room)
+        pinned = _pinned_messages(messages, cut, room)
         saved = sum(map(size_of, short)) - sum(map(size_of, pinned))
         if is_enough or saved < WORTH_A_SUMMARY * context:
             if short != old:
@@ -371,7 +373,7 @@ async def halve_earlier(conversation: ConversationLog) -> bool:
     messages = conversation.messages
     cut = _start_of_input(messages, conversation.turn_index)
     size = sum(map(bytes_of, messages[:cut]))
-    shorter = _pinned(messages, cut, size / 2)
+    shorter = _pinned_messages(messages, cut, size / 2)
     saved = sum(map(size_of, request_messages("", messages[:cut])))
     saved -= sum(map(size_of, request_messages("", shorter)))
     if saved < max(SHORT_BYTES, WORTH_A_SUMMARY * sum(map(bytes_of, messages))):
@@ -407,7 +409,7 @@ def with_short_results(messages: Sequence[Json]) -> list[Json]:
     ]
 
 
-def _pinned(messages: Sequence[Json], cut: int, max_bytes: float) -> list[Json]:
+def _pinned_messages(messages: Sequence[Json], cut: int, max_bytes: float) -> list[Json]:
     """Return the messages from before `cut` that stay beside a summary.
 
     Those are what was said, within `max_bytes`, and the latest text on each topic of the situation.

@@ -24,7 +24,7 @@ def edited(value: bytes, edit: Callable[[str], str], emptied: Collection[str] = 
     row = msgspec.json.decode(value)
     if not isinstance(row, dict):
         return value
-    changes = [(parent, key, edit(parent[key])) for parent, key in _handed(row)]
+    changes = [(parent, key, edit(parent[key])) for parent, key in _injected_texts(row)]
     changes += [(parent, key, "") for parent, key in _notes(row, emptied)]
     if all(parent[key] == text for parent, key, text in changes):
         return value
@@ -33,8 +33,8 @@ def edited(value: bytes, edit: Callable[[str], str], emptied: Collection[str] = 
     return msgspec.json.encode(row)
 
 
-def _handed(row: _Json) -> Iterator[tuple[_Json, str]]:
-    """Yield each handed text of the row, as the object that has it and its key there."""
+def _injected_texts(row: _Json) -> Iterator[tuple[_Json, str]]:
+    """Yield each text of the node in the row, as the object that has it and its key there."""
     messages = [row.get("message", {}), *row.get("previous", ()), *row.get("messages", ())]
     for message in messages:
         meta = message.get(METADATA, {})  # crewlet's own fields of the message
@@ -50,7 +50,7 @@ def _handed(row: _Json) -> Iterator[tuple[_Json, str]]:
 
 
 def _notes(row: _Json, keys: Collection[str]) -> Iterator[tuple[_Json, str]]:
-    """Like `_handed`, for the notes with these keys."""
+    """Like `_injected_texts`, for the notes with these keys."""
     if row.get("row") == "note" and row["key"] in keys:
         yield row, "text"
     yield from ((row["notes"], key) for key in row.get("notes", ()) if key in keys)

@@ -24,8 +24,8 @@ from crewlet.errors import StoreUnavailable
 PART_BYTES: Final = 256 * 1024
 """A larger value is split, so that lease renewals on the same connection do not wait behind it."""
 
-TRIES: Final = 3
-AGAIN_S: Final = 1.0
+MAX_WRITE_TRIES: Final = 3
+WRITE_RETRY_S: Final = 1.0
 
 LOST: Final = b"null"
 """What `FencedValues.read` returns for a value whose parts have expired."""
@@ -116,7 +116,10 @@ class FencedValues:
             free = False
         rows = NewRows({key: value}) if free else {key: value}
         await retry_until_answered(
-            lambda: self._try_create(rows), StoreUnavailable, tries=TRIES, pause_s=AGAIN_S
+            lambda: self._try_create(rows),
+            StoreUnavailable,
+            tries=MAX_WRITE_TRIES,
+            pause_s=WRITE_RETRY_S,
         )
 
     async def update(self, key: str, value: bytes, revision: int) -> None:

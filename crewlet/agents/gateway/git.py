@@ -126,14 +126,14 @@ class GitRoute:
 
         Raises Refusal if the request is not one of git or LFS, or if this seat may not make it.
         """
-        found = _PATH.fullmatch(exchange.path[: _MAX_PATH + 1])
+        matched = _PATH.fullmatch(exchange.path[: _MAX_PATH + 1])
         plain = unquote(exchange.path)
         may_escape = re.search(r"/\.\.?[/;]|[\\%]", plain) or "%2f" in exchange.path.lower()
-        if found is None or may_escape or len(exchange.path) > _MAX_PATH:
+        if matched is None or may_escape or len(exchange.path) > _MAX_PATH:
             raise Refusal(403, "this is not a path of git's smart protocol or of LFS")
-        service = found["service"]
+        service = matched["service"]
         if self._may_push is not None:
-            if _bare(found["repo"]) != self._repo:
+            if _bare(matched["repo"]) != self._repo:
                 raise Refusal(403, f"this seat's repository is {self._site}{self._repo}")
             if service.endswith("/unlock"):
                 raise Refusal(403, "this seat cannot remove LFS locks")

@@ -53,16 +53,16 @@ def check_references(file: CompanyFile, folder: Path | None, *, imports: bool) -
     folder = (folder or Path()).resolve()
 
     @cache  # thousands of seats may name the same code
-    def problem(kind: str, words: tuple[str, ...]) -> tuple[str, bool]:
+    def problem(kind: str, argv: tuple[str, ...]) -> tuple[str, bool]:
         """Return the problem of one reference or '', and whether a node would refuse it."""
         if kind == "command":
-            found = command_problem(words, folder)
+            found = command_problem(argv, folder)
             return ("", False) if found is None else (found.text, found.kind == "broken")
         if kind == "provider":
-            return missing_package(words[0]), False
+            return missing_package(argv[0]), False
         if imports:
-            return _import_problem(words[0], folder, _GIVEN[kind]), True
-        seen = target_problem(words[0], folder, _GIVEN[kind])
+            return _import_problem(argv[0], folder, _GIVEN[kind]), True
+        seen = target_problem(argv[0], folder, _GIVEN[kind])
         return ("", False) if seen is None else (seen.text, seen.certain)
 
     for each in file.references:

@@ -373,7 +373,9 @@ def ended_how(code: int | None, stderr: LineSplitter) -> str:
 
 def _outcome(child: ChildProcess, file: OutcomeFile) -> Outcome:
     if child.exit_code == 0:
-        return _stated(file, child.stdout.decode("utf-8", "replace").strip(), child.stdout_cut)
+        return _stated_outcome(
+            file, child.stdout.decode("utf-8", "replace").strip(), child.stdout_cut
+        )
     reason = exit_reason(child)
     match child.exit_code:
         case process.EX_TEMPFAIL:
@@ -383,7 +385,7 @@ def _outcome(child: ChildProcess, file: OutcomeFile) -> Outcome:
     return nak(reason)
 
 
-def _stated(file: OutcomeFile, printed: str, is_cut: bool) -> Outcome:
+def _stated_outcome(file: OutcomeFile, stdout: str, is_cut: bool) -> Outcome:
     """After exit 0, return the outcome in the file, or else an Ack with the printed text."""
     try:
         data = file.read()
@@ -391,7 +393,7 @@ def _stated(file: OutcomeFile, printed: str, is_cut: bool) -> Outcome:
         return Unusable(f"the outcome that the command wrote cannot be read: {error}")
     except Unreadable as error:
         return nak(f"the outcome that the command wrote cannot be read: {error}")
-    return said(printed, is_cut=is_cut) if data is None else written(data, printed, is_cut=is_cut)
+    return said(stdout, is_cut=is_cut) if data is None else written(data, stdout, is_cut=is_cut)
 
 
 def _signal_name(number: int) -> str:

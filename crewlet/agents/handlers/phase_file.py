@@ -72,21 +72,21 @@ async def _report(turn: Turn, lines: list[tuple[int, bytes]], started_at: dateti
 
     A phase without a start time begins when the one before it ended, and the first at `started_at`.
     """
-    found: list[tuple[Phase, datetime, datetime]] = []  # each phase, its start and its end
+    phases: list[tuple[Phase, datetime, datetime]] = []  # each phase, its start and its end
     for number, text in lines:
         try:
             line = msgspec.json.decode(text, type=_Line)
             phase = turn.phase(line.phase, auxiliary=line.auxiliary)
             began = in_utc(line.started_at or started_at)
-            if len(found) == MAX_PHASES:
-                _fill(found[-1][0], line, began)
+            if len(phases) == MAX_PHASES:
+                _fill(phases[-1][0], line, began)
                 continue
             started_at = _fill(phase, line, began)
         except (msgspec.MsgspecError, ValueError, OverflowError, RecursionError) as error:
             _warn(turn, f"line {number}: {error}")
         else:
-            found.append((phase, began, started_at))
-    for phase, began, ended in found:
+            phases.append((phase, began, started_at))
+    for phase, began, ended in phases:
         await phase.report_ended(began, ended)
 
 

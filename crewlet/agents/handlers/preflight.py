@@ -76,8 +76,8 @@ def _program(program: str, folder: Path) -> CommandProblem | None:
 
 
 def _bare_name(program: str, folder: Path) -> CommandProblem | None:
-    if found := _which(program, folder):
-        return _first_line(found, folder)
+    if path := _which(program, folder):
+        return _first_line(path, folder)
     if (folder / program).is_file():
         fix = f"write ./{program} for the file in {folder}"
     elif re.match(r"\w+=", program):
@@ -131,16 +131,16 @@ def _head(path: Path) -> bytes | None:
         return None
 
 
-def _interpreter(words: list[str], path: Path, folder: Path) -> CommandProblem | None:
-    """Check that the interpreter exists. `words` are those after `#!` in the script `path`."""
-    if not words:
+def _interpreter(argv: list[str], path: Path, folder: Path) -> CommandProblem | None:
+    """Check that the interpreter exists. `argv` are those after `#!` in the script `path`."""
+    if not argv:
         return CommandProblem(f"the first line of {path} names no interpreter after `#!`")
     fix = "install it or change the script's first line"
-    if not _which(str(folder / words[0]), folder):
-        return CommandProblem(f"{path} needs the interpreter {words[0]}, which is missing: {fix}")
-    if Path(words[0]).name != "env":
+    if not _which(str(folder / argv[0]), folder):
+        return CommandProblem(f"{path} needs the interpreter {argv[0]}, which is missing: {fix}")
+    if Path(argv[0]).name != "env":
         return None
-    name = next((word for word in words[1:] if word != "-S"), "")
+    name = next((word for word in argv[1:] if word != "-S"), "")
     if re.fullmatch(r"[\w/][\w./+-]*", name) and not _which(name, folder):
         text = f"{path} needs the interpreter {name}, which is not on {_the_path()}: {fix}"
         return CommandProblem(text, "missing")

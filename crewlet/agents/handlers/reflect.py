@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import structlog
 
-from crewlet.agents.handlers.overdue import GRACE_S, disown
+from crewlet.agents.handlers.overdue import CANCEL_GRACE_S, disown
 from crewlet.common.user_code import is_async, run_in_thread
 from crewlet.common.user_code.loops import LoopBorrower
 from crewlet.events import Event
@@ -71,7 +71,7 @@ class ReflectFunction:
             is_late = task.cancel()
         if not is_late:
             return RuntimeError("it cancelled itself") if task.cancelled() else task.result()
-        _, running = await asyncio.wait({task, *threads}, timeout=GRACE_S)
+        _, running = await asyncio.wait({task, *threads}, timeout=CANCEL_GRACE_S)
         if running:
             on_overdue()
             await asyncio.wait(running)
@@ -84,7 +84,7 @@ class ReflectFunction:
     async def stop(self) -> None:
         """Disown the calls that ignore their cancellation, so that the process can exit."""
         if self._tasks:
-            _, running = await asyncio.wait(self._tasks, timeout=GRACE_S)
+            _, running = await asyncio.wait(self._tasks, timeout=CANCEL_GRACE_S)
             for task in running:
                 disown(task)
 

@@ -24,7 +24,7 @@ from crewlet.common.version import __version__
 from crewlet.turns.contract.tool import instructions_of
 
 VERSIONS: Final = ("2025-11-25", "2025-06-18", "2025-03-26")
-PING_S: Final = 15.0
+KEEP_ALIVE_S: Final = 15.0
 """How often a slow call sends a keep-alive comment. Clients give up on a silent answer."""
 
 MAX_CALLS: Final = 64
@@ -66,7 +66,7 @@ class McpRoute:
         if len(self.calls) >= MAX_CALLS:
             raise Refusal(429, f"{MAX_CALLS} calls are under way")
         reply = self.calls.start(self._reply(message))
-        if (await asyncio.wait([reply], timeout=PING_S))[0]:
+        if (await asyncio.wait([reply], timeout=KEEP_ALIVE_S))[0]:
             await exchange.answer(200, reply.result(), b"application/json")
         else:
             await exchange.stream(200, [(b"content-type", b"text/event-stream")], _events(reply))
@@ -108,7 +108,7 @@ async def _events(reply: asyncio.Task[bytes]) -> AsyncIterator[bytes]:
     """Yield keep-alive comments until the reply is ready, and then the reply as an event."""
     while not reply.done():
         yield b": working\n\n"
-        await asyncio.wait([reply], timeout=PING_S)
+        await asyncio.wait([reply], timeout=KEEP_ALIVE_S)
     yield b"event: message\ndata: %b\n\n" % reply.result()
 
 

@@ -38,7 +38,7 @@ def request(
     """
     system = "\n".join(one["content"] for one in messages if one["role"] == "system")
     sent: list[Json] = []
-    for role, blocks in _converted(messages):
+    for role, blocks in _roles_and_blocks(messages):
         if sent and sent[-1]["role"] == role:
             sent[-1]["content"] += blocks
         elif blocks:
@@ -96,7 +96,7 @@ def _least_thinking(model: str, version: tuple[int, int]) -> Json:
     return {"thinking": {"type": "disabled"}}
 
 
-def _converted(messages: Sequence[Json]) -> Iterator[tuple[str, list[Json]]]:
+def _roles_and_blocks(messages: Sequence[Json]) -> Iterator[tuple[str, list[Json]]]:
     """Yield the role and the content blocks of each message, without the system text.
 
     Call ids that other models have made are replaced if they repeat or have characters such as `:`.
@@ -201,17 +201,17 @@ def assembly(listener: Listener) -> _MessageAssembler:
     return _MessageAssembler(listener)
 
 
-def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:
+def read_completion(body: Json, settings: Collection[str] = ()) -> Completion | ModelError:
     """Read a message as a chat completion."""
-    blocks = found.get("content")
-    counts = found.get("usage")
-    stop = found.get("stop_reason")
+    blocks = body.get("content")
+    counts = body.get("usage")
+    stop = body.get("stop_reason")
     if not isinstance(blocks, list):
-        return no_answer(found, settings)
+        return no_answer(body, settings)
     usage = usage_in(counts)
     uses = [one for one in blocks if one["type"] == "tool_use"]
     is_plain = all(one["type"] in ("text", "tool_use") for one in blocks)
-    details = found.get("stop_details") or {}
+    details = body.get("stop_details") or {}
     message = ModelMessage(
         content="".join(one["text"] for one in blocks if one["type"] == "text"),
         refusal=details.get("explanation") if stop == "refusal" else None,

@@ -45,7 +45,7 @@ class AnyLlmClient(SdkClient):
     async def _list_models(self) -> object:
         return await self._sdk.alist_models()
 
-    async def _send(self, fields: Json, stream: bool, heard: Callable[[Json], None]) -> Json:
+    async def _send(self, fields: Json, stream: bool, on_event: Callable[[Json], None]) -> Json:
         if self._provider == "openrouter":
             fields = openrouter.with_cache_marks(fields)
         # Not every provider has `tool_choice: none`, and all know `max_tokens`.

@@ -31,10 +31,10 @@ from crewlet.company.sections.endpoint import ModelEndpoint
 MAX_ANSWER_BYTES: Final = 4 * 1024 * 1024
 """The largest answer as JSON: four times a turn's longest, because JSON adds escapes."""
 
-LONGEST_S: Final = 3600.0
+MAX_STREAM_S: Final = 3600.0
 """A stream that never pauses ends after this time."""
 
-PROBE_S: Final = 20.0
+PROBE_TIMEOUT_S: Final = 20.0
 
 FIX_SLOW: Final = "if the model is only slow, raise `request_timeout_s`"
 
@@ -56,7 +56,7 @@ class Wire(Protocol):
     def assembly(self, listener: Listener) -> StreamAssembler: ...
 
     def read_completion(
-        self, found: Json, settings: Mapping[str, str]
+        self, body: Json, settings: Mapping[str, str]
     ) -> Completion | ModelError: ...
 
 
@@ -74,8 +74,10 @@ class BaseClient(ABC):
         self._untagged: set[str] = set()  # see `Words`
 
     @abstractmethod
-    async def _send(self, fields: Json, stream: bool, heard: Callable[[Json], None]) -> Json | None:
-        """Pass each event to `heard`, or return an answer that came in one piece."""
+    async def _send(
+        self, fields: Json, stream: bool, on_event: Callable[[Json], None]
+    ) -> Json | None:
+        """Pass each event to `on_event`, or return an answer that came in one piece."""
 
     @abstractmethod
     async def _list_models(self) -> object:
@@ -169,7 +171,7 @@ class BaseClient(ABC):
 
     async def available(self) -> ModelError | None:
         """Probe for an outage by listing the models. A provider without a list counts as up."""
-        within_s = min(PROBE_S, self._endpoint.request_timeout_s)
+        within_s = min(PROBE_TIMEOUT_S, self._endpoint.request_timeout_s)
         try:
             async with self.connected():
                 if await self.load() is None:  # else the next turn reports the wrong set-up
@@ -199,7 +201,7 @@ class BaseClient(ABC):
         within_s = endpoint.request_timeout_s
         clock = asyncio.get_running_loop().time
         assembly = self._wire.assembly(self._listener(audience, tools))
-        end = clock() + LONGEST_S
+        end = clock() + MAX_STREAM_S
         events = 0
         settings: Mapping[str, str] = {}
 
@@ -234,7 +236,11 @@ class BaseClient(ABC):
         except TimeoutError:
             error = timed_out(within_s)
             if events:
-                how = f"ran for {LONGEST_S:g}" if clock() >= end else f"was silent for {within_s:g}"
+                how = (
+                    f"ran for {MAX_STREAM_S:g}"
+                    if clock() >= end
+                    else f"was silent for {within_s:g}"
+                )
                 error = structs.replace(error, reason=f"the endpoint's stream {how} s")
         except Exception as raised:
             error = classified(raised, settings, answering=bool(events))
@@ -254,13 +260,13 @@ class BaseClient(ABC):
         model = self._endpoint.model
         return Words(audience, model, self._untagged, has_tools=bool(tools), names=names)
 
-    def _read(self, found: Json, settings: Mapping[str, str]) -> Completion | ModelError:
+    def _read(self, body: Json, settings: Mapping[str, str]) -> Completion | ModelError:
         try:
-            found = mended(found)
-            apply_declared(found, self._endpoint.whole_reasons)
-            if len(msgspec.json.encode(found)) > MAX_ANSWER_BYTES:
+            body = mended(body)
+            apply_declared(body, self._endpoint.whole_reasons)
+            if len(msgspec.json.encode(body)) > MAX_ANSWER_BYTES:
                 return too_large(MAX_ANSWER_BYTES)
-            return self._wire.read_completion(found, settings)
+            return self._wire.read_completion(body, settings)
         except (AttributeError, LookupError, TypeError, RecursionError) as error:
             return ModelError("rejected", f"the endpoint's answer is malformed: {error!r:.200}")
 

@@ -116,10 +116,10 @@ class ModelChain:
         if not phase.rounds and not phase.auxiliary:
             _record_size(turn, phase, RequestSize.of(messages, tools), len(tools))
         phase.fail("")  # the caller goes on, so an earlier error did not end the phase
-        found = await self._first_answer(turn, phase, messages, tools, final, audience)
-        if isinstance(found, ModelError):
-            phase.fail(error_kind_of(found), found.reason, category=found.category)
-        return found
+        reply = await self._first_answer(turn, phase, messages, tools, final, audience)
+        if isinstance(reply, ModelError):
+            phase.fail(error_kind_of(reply), reply.reason, category=reply.category)
+        return reply
 
     async def available(self) -> ModelError | None:
         """Probe the models without a turn. Return None if one of them may answer."""
@@ -157,12 +157,12 @@ class ModelChain:
             else:
                 if errors:
                     turn.checkpoint()
-                found = await model.complete(turn, phase, messages, tools, final, audience)
-                if isinstance(found, ModelReply) or found.kind not in FALLS_BACK:
+                reply = await model.complete(turn, phase, messages, tools, final, audience)
+                if isinstance(reply, ModelReply) or reply.kind not in FALLS_BACK:
                     self._cooldowns.pop(model, None)
                     self._answered = model
-                    return found
-                error = found
+                    return reply
+                error = reply
                 if self._may_be_too_long(turn, model, error, RequestSize.of(messages, tools)):
                     return structs.replace(error, try_smaller=True)
                 # Do not skip a model for an error of this request or its tools, because other

@@ -10,7 +10,7 @@ from crewlet.agents.models.reply import Failed, ModelError
 from crewlet.agents.waking_pool import WakingPool
 from crewlet.common import network
 
-CONNECT_S: Final = 20.0
+CONNECT_TIMEOUT_S: Final = 20.0
 """The time limit for connecting. It is separate from the long time that a model may think."""
 
 KEEP_ALIVE_S: Final = 240.0
@@ -31,7 +31,7 @@ class Connections(httpx2.AsyncBaseTransport):
         """Return a client of this pool. It follows no redirect, which would leak the key."""
         return httpx2.AsyncClient(
             headers={"Accept-Encoding": "identity", **(headers or {})},
-            timeout=httpx2.Timeout(None, connect=CONNECT_S),
+            timeout=httpx2.Timeout(None, connect=CONNECT_TIMEOUT_S),
             transport=self,
             follow_redirects=False,
             trust_env=False,
@@ -40,7 +40,7 @@ class Connections(httpx2.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         """Raises Failed if the environment names an unusable CA bundle or proxy."""
         # Replace the timeouts that a vendor's SDK has set. The caller limits the wait for data.
-        request.extensions["timeout"] = httpx2.Timeout(None, connect=CONNECT_S).as_dict()
+        request.extensions["timeout"] = httpx2.Timeout(None, connect=CONNECT_TIMEOUT_S).as_dict()
         response = await (self._given or self._pool(str(request.url))).handle_async_request(request)
         assert isinstance(response.stream, httpx2.AsyncByteStream)
         response.stream = _LimitedStream(response.stream)
@@ -67,9 +67,9 @@ class _LimitedStream(httpx2.AsyncByteStream):
         self._stream = stream
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        left = MAX_STREAM_BYTES
+        bytes_left = MAX_STREAM_BYTES
         async for chunk in self._stream:
-            if (left := left - len(chunk)) < 0:
+            if (bytes_left := bytes_left - len(chunk)) < 0:
                 raise Failed(too_large(MAX_STREAM_BYTES))
             yield chunk
 

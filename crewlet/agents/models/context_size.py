@@ -4,10 +4,10 @@ from typing import Final
 
 from crewlet.agents.models.prices import CONTEXT_TOKENS
 
-LOCAL_S: Final = 60.0
+SERVER_SIZE_CACHE_S: Final = 60.0
 """A server's size is asked for again after this time: its operator may have restarted it."""
 
-OTHER_S: Final = 3600.0
+OTHER_SIZE_CACHE_S: Final = 3600.0
 """The same for a size that an error stated, and for a model whose size is published."""
 
 
@@ -27,8 +27,8 @@ class ContextSize:
 
     @property
     def tokens(self) -> int:
-        known = [size for size in (self._stated, self._served) if size]
-        return min(known) if known else self.published or CONTEXT_TOKENS
+        sizes = [size for size in (self._stated, self._served) if size]
+        return min(sizes) if sizes else self.published or CONTEXT_TOKENS
 
     def is_due(self, now: float) -> bool:
         """Whether to ask the server for its list of models."""
@@ -45,10 +45,10 @@ class ContextSize:
         """Take the size in the server's list: 0 if it has none, None if there was no answer."""
         self._served = self._served if tokens is None else tokens
         self._may_ask = False
-        self._until = now + (LOCAL_S if self.published is None else OTHER_S)
+        self._until = now + (SERVER_SIZE_CACHE_S if self.published is None else OTHER_SIZE_CACHE_S)
 
     def learn(self, tokens: int, now: float) -> None:
         """Take the size that a request has shown."""
         if tokens != self._served:
             self._served = tokens
-            self._until = now + OTHER_S
+            self._until = now + OTHER_SIZE_CACHE_S

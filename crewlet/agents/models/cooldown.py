@@ -5,7 +5,12 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.agents.models.reply import ModelError
-from crewlet.turns.outages.rules import FIRST_S, LONGEST_ASKED_S, LONGEST_FREE_S, LONGEST_SETUP_S
+from crewlet.turns.outages.rules import (
+    FIRST_WAIT_S,
+    LONGEST_ASKED_S,
+    LONGEST_FREE_S,
+    LONGEST_SETUP_S,
+)
 
 FALLS_BACK: Final = ("outage", "setup", "broken", "rejected")
 """The kinds of error after which the next model is asked."""
@@ -25,8 +30,8 @@ class Cooldown(Struct, frozen=True):
 def cooldown_after(before: Cooldown | None, error: ModelError, now: float) -> Cooldown:
     """Skip a model for its `Retry-After`, and at least for a backoff that doubles."""
     if error.kind == "setup":
-        return Cooldown(error, FIRST_S, now + LONGEST_SETUP_S)
-    backoff_s = FIRST_S
+        return Cooldown(error, FIRST_WAIT_S, now + LONGEST_SETUP_S)
+    backoff_s = FIRST_WAIT_S
     if before is not None:  # requests that were running together count as one failure
         backoff_s = min(LONGEST_FREE_S, before.backoff_s * (2 if now >= before.until else 1))
     wait_s = max(backoff_s, min(error.retry_after_s, LONGEST_ASKED_S))

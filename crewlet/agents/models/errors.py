@@ -178,7 +178,7 @@ def trouble(
     prefix = f"HTTP {status} from the endpoint"
     if 300 <= status < 400:
         return ModelError("setup", f"{prefix}: a redirect", "correct `base_url`")
-    error = _classified(status, prefix, _read_body(body), settings)
+    error = _classify(status, prefix, _read_body(body), settings)
     error = structs.replace(error, is_invalid=error.kind == "rejected" and status < 500)
     wait_s = retry_after_s(headers.get("retry-after", ""), now)
     if wait_s is None and (wait_ms := retry_after_s(headers.get("retry-after-ms", ""), now)):
@@ -195,10 +195,10 @@ def error_inside(found: object, settings: Collection[str] = (), status: int = 40
     if re.search(_LATER, f"{error.labels} {error.message}", re.IGNORECASE):
         status = 503
     prefix = f"error {error.status} from the endpoint" if error.status else "the endpoint failed"
-    return _classified(error.status or status, prefix, error, settings)
+    return _classify(error.status or status, prefix, error, settings)
 
 
-def _classified(
+def _classify(
     status: int, prefix: str, error: _VendorError, settings: Collection[str]
 ) -> ModelError:
     """Classify by the first matching rule, else by the status. `prefix` begins the reason."""
@@ -243,10 +243,10 @@ def naming_the_tool(error: ModelError, names: Sequence[str]) -> ModelError:
 
 
 def _read_body(body: bytes) -> _VendorError:
-    found = decoded(body)
-    if found is None and not body.lstrip().startswith(b"<"):  # a page of HTML is not quoted
-        found = body.decode("utf-8", "replace")
-    return _read(found)
+    value = decoded(body)
+    if value is None and not body.lstrip().startswith(b"<"):  # a page of HTML is not quoted
+        value = body.decode("utf-8", "replace")
+    return _read(value)
 
 
 def _read(found: object) -> _VendorError:

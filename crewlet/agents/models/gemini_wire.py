@@ -43,7 +43,7 @@ def request(
     is_old = family == "gemini" and version < (3, 0)
     contents: list[Json] = []
     last_role = ""
-    for role, parts in _converted(messages, is_old):
+    for role, parts in _roles_and_parts(messages, is_old):
         if role == last_role:
             contents[-1]["parts"] += parts
         elif parts:
@@ -84,7 +84,7 @@ def _thinking(endpoint: ModelEndpoint, is_old: bool) -> Json | None:
     return {"thinkingLevel": effort.upper()}
 
 
-def _converted(messages: Sequence[Json], is_old: bool) -> Iterator[tuple[str, list[Json]]]:
+def _roles_and_parts(messages: Sequence[Json], is_old: bool) -> Iterator[tuple[str, list[Json]]]:
     """Yield the role and the parts of each message, without the system text.
 
     `is_old` means a model before Gemini 3. Its images follow a tool's result, and are not inside
@@ -190,15 +190,15 @@ def _blocked(response: Json) -> str:
     return str(response.get("promptFeedback", {}).get("blockReason", ""))
 
 
-def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:
+def read_completion(body: Json, settings: Collection[str] = ()) -> Completion | ModelError:
     """Read a response as a chat completion."""
-    usage = usage_in(found.get("usageMetadata"))
-    candidate = (found.get("candidates") or [{}])[0]
+    usage = usage_in(body.get("usageMetadata"))
+    candidate = (body.get("candidates") or [{}])[0]
     stop = candidate.get("finishReason")
-    if _blocked(found) or finish_of(stop) == "declined":
+    if _blocked(body) or finish_of(stop) == "declined":
         return Completion((Choice(finish_reason="content_filter"),), usage)
     if not candidate:
-        return no_answer(found, settings)
+        return no_answer(body, settings)
     parts = candidate.get("content", {}).get("parts", [])
     parts = [part for part in parts if part != {"text": ""}]
     calls = [part[_CALL] for part in parts if _CALL in part]

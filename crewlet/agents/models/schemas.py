@@ -27,7 +27,7 @@ def fitted(function: Json) -> Json:
     top = {key: value for key, value in schema.items() if key not in moved}
     top |= {"type": "object", "properties": dict(top.get("properties") or {})}
     for key in _UNIONS:
-        for branch in (_resolved(one, schema) for one in moved.get(key, ())):
+        for branch in (_follow_reference(one, schema) for one in moved.get(key, ())):
             for name, stated in branch.get("properties", {}).items():
                 known = top["properties"].setdefault(name, stated)
                 if known != stated:
@@ -42,7 +42,7 @@ def fitted(function: Json) -> Json:
     return function | {"parameters": _with_items(top)}
 
 
-def _resolved(branch: Any, schema: Json) -> Json:
+def _follow_reference(branch: Any, schema: Json) -> Json:
     """Follow a reference into the schema's own definitions."""
     if isinstance(branch, dict) and isinstance(reference := branch.get("$ref"), str):
         branch = schema

@@ -38,8 +38,8 @@ class ModelRequest(Struct, frozen=True):
     @property
     def seat(self) -> str:
         """The handle of the seat that asks."""
-        found = re.search(r"(?m)^You are .* \(handle ([^)]+)\)", self.messages[0]["content"])
-        return found[1] if found else ""
+        matched = re.search(r"(?m)^You are .* \(handle ([^)]+)\)", self.messages[0]["content"])
+        return matched[1] if matched else ""
 
     @property
     def text(self) -> str:

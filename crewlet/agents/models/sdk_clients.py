@@ -128,7 +128,9 @@ class ClaudeClient(SdkClient):
             return None
         return await self._sdk.get("/v1/models", cast_to=object)
 
-    async def _send(self, fields: Json, stream: bool, heard: Callable[[Json], None]) -> Json | None:
+    async def _send(
+        self, fields: Json, stream: bool, on_event: Callable[[Json], None]
+    ) -> Json | None:
         from anthropic import AsyncStream
 
         if self._provider in _VERSION_IN_BODY:
@@ -141,7 +143,7 @@ class ClaudeClient(SdkClient):
             if "stream" not in kind:  # also if a gateway ignores `stream`
                 return object_in(await events.response.aread())
             async for event in events:
-                heard(event)
+                on_event(event)
         return None
 
 
@@ -173,7 +175,9 @@ class GeminiClient(SdkClient):
             return None
         return await self._sdk._api_client.async_request("get", "models", {})
 
-    async def _send(self, fields: Json, stream: bool, heard: Callable[[Json], None]) -> Json | None:
+    async def _send(
+        self, fields: Json, stream: bool, on_event: Callable[[Json], None]
+    ) -> Json | None:
         api = self._sdk._api_client  # the SDK's public methods convert the body
         if not stream:
             response = await api.async_request("post", f"{self._path}:generateContent", fields)
@@ -181,5 +185,5 @@ class GeminiClient(SdkClient):
         path = f"{self._path}:streamGenerateContent?alt=sse"
         async for chunk in await api.async_request_streamed("post", path, fields):
             if event := object_in(chunk.body.encode()):
-                heard(event)
+                on_event(event)
         return None

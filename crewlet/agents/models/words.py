@@ -79,7 +79,7 @@ class Words(Listener):
             self._untagged.add(self._model)
             self._prose = _Prose(self._names)
             self._withdraw()
-        self._say(self._prose.feed(visible))
+        self._write_to_draft(self._prose.feed(visible))
 
     def thought(self) -> None:
         if not self._has_text:  # the server sends the thinking apart from the text
@@ -92,9 +92,9 @@ class Words(Listener):
             self._reply = _ReplyText(call)
             self._shows_prose = False
             self._has_spoken = False
-        self._say(self._reply.feed(piece))
+        self._write_to_draft(self._reply.feed(piece))
 
-    def _say(self, text: str) -> None:
+    def _write_to_draft(self, text: str) -> None:
         """Write to the draft. This answer's first text replaces it, and later text is added."""
         audience = self._audience
         if self._has_spoken:
@@ -117,7 +117,7 @@ class _Prose:
 
     def __init__(self, names: Collection[str]) -> None:
         self._names = names
-        self._held = ""  # text that is not shown yet, because it may be the start of a call
+        self._held_back = ""  # text that is not shown yet, because it may be the start of a call
         self._is_at_line_start = True
         self._has_ended = False
 
@@ -126,9 +126,9 @@ class _Prose:
             return ""
         if not (self._is_at_line_start or "\n" in piece):
             return piece
-        self._held += piece
+        self._held_back += piece
         shown: list[str] = []
-        while self._held and self._advance(shown):
+        while self._held_back and self._advance(shown):
             pass
         return "".join(shown)
 
@@ -136,16 +136,16 @@ class _Prose:
         """Decide about the start of the held text. False if that needs more text."""
         if self._is_at_line_start:
             return self._judge_line(shown)
-        line, end, self._held = self._held.partition("\n")
+        line, end, self._held_back = self._held_back.partition("\n")
         shown.append(line + end)
         self._is_at_line_start = bool(end)
         return True
 
     def _judge_line(self, shown: list[str]) -> bool:
         """Check whether the held line begins a call. True if it does not, and so may be shown."""
-        start = self._held.lstrip()
-        shown.append(self._held.removesuffix(start))
-        self._held = start
+        start = self._held_back.lstrip()
+        shown.append(self._held_back.removesuffix(start))
+        self._held_back = start
         is_call = begins_call(start, self._names)
         if is_call is None:
             return False

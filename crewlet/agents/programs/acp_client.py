@@ -21,7 +21,7 @@ from acp import schema  # noqa: E402
 
 MAX_LINE_BYTES: Final = 64 * 1024 * 1024
 MAX_ANSWER_CHARS: Final = 1024 * 1024
-EXIT_S: Final = 2.0
+EXIT_WAIT_S: Final = 2.0
 
 _TITLE: Final = re.compile(r"(?:(?:mcp[_.]+)?crewlet[_./:]+)?([\w-]+)")
 """Finds a tool's name at the start of a call's title, after a prefix like `mcp__crewlet__`."""
@@ -173,7 +173,7 @@ async def main(task: dict[str, Any]) -> int:
     except ConnectionError:  # the agent has ended, and its standard error says why
         code = 1
     process.stdin.close()
-    await asyncio.wait([asyncio.ensure_future(process.wait())], timeout=EXIT_S)
+    await asyncio.wait([asyncio.ensure_future(process.wait())], timeout=EXIT_WAIT_S)
     # If the connection was lost, exit with the agent's own code, or with 1 if that is 0 or unknown.
     return code and (abs(process.returncode or 0) or code)
 

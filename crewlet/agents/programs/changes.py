@@ -30,11 +30,11 @@ async def record_changes(turn: Turn, run: TurnRun, transcript: ConversationLog) 
     if (checkout := _checkout(turn)) is None or not run.shows_entries:
         return
     try:
-        found = await checkout.changes_since(run.base)
+        changes = await checkout.changes_since(run.base)
     except (GitFailed, Damaged, OSError) as error:
         log.warning("workspace_changes_unknown", seat=turn.seat.handle, error=str(error))
         return
-    commits, files = (tuple(map(_line, lines)) for lines in found)
+    commits, files = (tuple(map(_line, lines)) for lines in changes)
     if commits or files:
         await run.note(commits=commits, files=files)
         parts = {"Commits:": commits, "Changed files:": files}

@@ -118,7 +118,7 @@ def _lacks_tools(stdout: str) -> bool:
     return any(one.get("name") == "crewlet" and one.get("status") != "connected" for one in servers)
 
 
-def _unfinished(result: Json) -> str:
+def _sign_of_unfinished_run(result: Json) -> str:
     """Return what shows that the run did not finish, although `is_error` is unset; or ''."""
     for field, good in (("subtype", "success"), ("terminal_reason", "completed")):
         if result.get(field) not in (None, good):
@@ -138,7 +138,7 @@ def _report(stdout: str, stderr: str) -> Report | None:
         errors = result.get("errors")
         listed = "; ".join(map(str, errors)) if isinstance(errors, list) else ""
         text, error = "", text or listed or text_at(result, "subtype") or "an unnamed error"
-    elif ending := _unfinished(result):
+    elif ending := _sign_of_unfinished_run(result):
         text, error = "", f"the run did not finish: {ending}"
     cost = result.get("total_cost_usd")
     models = result.get("modelUsage")

@@ -68,7 +68,7 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
     if _NETWORK_SETUP.search(report.error):
         reason, _, fix = reason.partition("; ")
         return Misconfigured(reason, fix or network.FIX_TRUST)
-    error = _classified(report)
+    error = _classify(report)
     if error.kind == "setup":
         return Misconfigured(reason, error.fix)
     if error.kind == "declined":  # first, because Codex calls it a disconnected stream
@@ -85,7 +85,7 @@ def refusal_in(report: Report) -> Literal["declined", "too_long", "rejected"] | 
     """
     if report.at_limit or not report.error:
         return None
-    match _classified(report).kind:
+    match _classify(report).kind:
         case "declined" | "too_long" as kind:
             return kind
         case "rejected" if report.status:
@@ -115,7 +115,7 @@ def outcome_for_end(cause: str, name: str, timeout_s: float, *, monitored: bool)
     return Nak(f"{name}: {why}") if monitored else Interrupted(f"lost: {why}", 0.0, False)
 
 
-def _classified(report: Report) -> ModelError:
+def _classify(report: Report) -> ModelError:
     if _TOO_LONG.search(report.error):
         return ModelError("too_long", report.error)
     if _DECLINED.search(report.error):

@@ -105,7 +105,7 @@ def _report(stdout: str, stderr: str) -> Report | None:
             case "result":
                 result = line
     if result is None:
-        return Report(error=found[0]) if (found := _NO_KEY.search(stderr)) else None
+        return Report(error=matched[0]) if (matched := _NO_KEY.search(stderr)) else None
     stats = result.get("stats")
     models = stats.get("models") if isinstance(stats, dict) else None
     models = models if isinstance(models, dict) else {}

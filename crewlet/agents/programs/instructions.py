@@ -56,14 +56,14 @@ async def instructions_text(
     `paths` are all files of the repository. `own` are the files that the program reads by itself.
     They are not listed, and a file with the same text is not quoted.
     """
-    known = await _imported(own, read)
-    files = await _imported(names, read)
+    known = await _texts_with_includes(own, read)
+    files = await _texts_with_includes(names, read)
     quoted: dict[str, str] = {}
     for name, text in files.items():
         if text not in (*known.values(), *quoted.values()):  # one is often a link to another
             quoted[name] = text
     others = [one for one in instruction_files(paths) if one not in {*own, *files}]
-    return "\n\n".join(filter(None, [_joined(quoted, listed(list(quoted))), to_read(others)]))
+    return "\n\n".join(filter(None, [_join_files(quoted, listed(list(quoted))), to_read(others)]))
 
 
 def to_read(files: Sequence[str]) -> str:
@@ -83,10 +83,12 @@ def _purpose(name: str) -> str:
 
 async def with_imports(first: str, read: Read) -> str:
     """Return a file, and after it the files of the repository that it names as `@path`."""
-    return _joined(await _imported([first], read), f"{first} and the files that it names")
+    return _join_files(
+        await _texts_with_includes([first], read), f"{first} and the files that it names"
+    )
 
 
-async def _imported(first: Sequence[str], read: Read) -> dict[str, str]:
+async def _texts_with_includes(first: Sequence[str], read: Read) -> dict[str, str]:
     """Return the texts of these files, and of all that they include by `@path`, by name."""
     names = list(first)
     files = {}
@@ -101,7 +103,7 @@ async def _imported(first: Sequence[str], read: Read) -> dict[str, str]:
     return files
 
 
-def _joined(files: Mapping[str, str], source: str) -> str:
+def _join_files(files: Mapping[str, str], source: str) -> str:
     """Join the files under headings. If that is too long, cut it and point to `source`."""
     whole = "\n\n".join(f"# {name}\n{text}" for name, text in files.items())
     cut = f"\n[cut; read {source}]" if len(whole) > MAX_CHARS else ""

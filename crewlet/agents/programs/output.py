@@ -119,13 +119,13 @@ class Follower:
         for end in ends:
             line = self._line + end
             self._line = bytearray()
-            found = decoded(line.decode("utf-8", "replace")) if len(line) < MAX_LINE_BYTES else None
-            if isinstance(found, dict):
-                if piece := self._preset.text_piece(found):
+            value = decoded(line.decode("utf-8", "replace")) if len(line) < MAX_LINE_BYTES else None
+            if isinstance(value, dict):
+                if piece := self._preset.text_piece(value):
                     self._text = (self._text + piece)[:MAX_LINE_BYTES]
                     continue
                 yield from self._flushed()
-                yield from map(self._numbered, filter(self._is_new, self._preset.rows(found)))
+                yield from map(self._numbered, filter(self._is_new, self._preset.rows(value)))
         self._line += rest[: MAX_LINE_BYTES - len(self._line)]
 
     def _flushed(self) -> Iterator[Output]:

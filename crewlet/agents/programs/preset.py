@@ -143,8 +143,8 @@ def usage_beyond(usage: Usage, known: Usage) -> Usage:
 def json_lines(text: str) -> Iterator[Json]:
     """Yield the lines that are JSON objects."""
     for line in text.split("\n"):
-        if isinstance(found := decoded(line), dict):
-            yield found
+        if isinstance(value := decoded(line), dict):
+            yield value
 
 
 def text_at(found: object, *path: str) -> str:
@@ -171,5 +171,5 @@ def hooks_for(event: str, command: str) -> Json:
 
 def status_in(error: str) -> int:
     """The HTTP status that an error message names, or 0."""
-    found = re.search(r"(?:status|code|API Error)\W{1,6}([45]\d\d)\b", error)
-    return int(found[1]) if found else 0
+    matched = re.search(r"(?:status|code|API Error)\W{1,6}([45]\d\d)\b", error)
+    return int(matched[1]) if matched else 0

@@ -130,7 +130,9 @@ class ProgramTurn:
             program_session = result.session if isinstance(result, ProgramResult) else None
         else:
             adopting = partial(self._launcher.adopt, start, phase)
-            outcome, program_session = await self._tell(session, phase, start.stage, adopting)
+            outcome, program_session = await self._run_follow_up(
+                session, phase, start.stage, adopting
+            )
         reminded = start is not None and start.stage.name == "remind"
         # A follow-up stage passes on unread notes, or reminds the program to write where people
         # wait. It needs a successful stage before it, a session to resume, and money.
@@ -157,7 +159,7 @@ class ProgramTurn:
             else:
                 break
             starting = partial(self._launcher.run, text, stage, phase)
-            outcome, program_session = await self._tell(session, phase, stage, starting)
+            outcome, program_session = await self._run_follow_up(session, phase, stage, starting)
         return outcome
 
     async def _is_unseen(self, session: AgentSession) -> bool:
@@ -183,13 +185,13 @@ class ProgramTurn:
             writes = session.log.writes_text()
             decided = await self._tools.decided_calls(answered_approvals(self._turn))
             known = known and known.taken_over_by(session.log)
-            text, stage = await self._opening(session, known, writes, decided)
+            text, stage = await self._first_prompt(session, known, writes, decided)
             result = await launcher.run(text, stage, phase)
         else:
             stage = adopted.stage
             result = await launcher.adopt(adopted, phase)
-        result = await self._saved(session, result)
-        if stage.resume and (why := self._unexplained(result)):
+        result = await self._save_session(session, result)
+        if stage.resume and (why := self._unexplained_reason(result)):
             handle = self._turn.seat.handle
             id = stage.session.id
             log.warning("program_session_dropped", seat=handle, session=id, reason=why)
@@ -198,11 +200,11 @@ class ProgramTurn:
                 session.start_over()
                 decided = await self._tools.decided_calls(answered_approvals(self._turn))
             session.start_over()
-            text, stage = await self._opening(session, None, writes, decided)
-            result = await self._saved(session, await launcher.run(text, stage, phase))
+            text, stage = await self._first_prompt(session, None, writes, decided)
+            result = await self._save_session(session, await launcher.run(text, stage, phase))
             if isinstance(result, ProgramResult) and result.progress == "unanswered":
                 await session.log.set_note(NOTE, stage.note)  # no session has replaced it
-        if not self._unexplained(result):
+        if not self._unexplained_reason(result):
             return result
         if isinstance(result, NoResult) and (result.began_work or session.wrote):
             return result
@@ -211,7 +213,7 @@ class ProgramTurn:
         await session.log.set_note(NOTE, stage.note)  # the earlier session was not at fault
         return seat_hold
 
-    async def _opening(
+    async def _first_prompt(
         self,
         session: AgentSession,
         known: ProgramSession | None,
@@ -233,7 +235,7 @@ class ProgramTurn:
         work = prompt.work_text(
             session.log, current.read, writes, decided, unfinished=current.unfinished
         )
-        lasting = self._lasting(standing)
+        lasting = self._lasting_instructions(standing)
         if known is None or not lasting:
             current = structs.replace(current, lasting=prompt.digests(lasting))
         # Claude Code keeps a session's first system text until a summary, so a change is told too.
@@ -266,7 +268,7 @@ class ProgramTurn:
         situation.pop(TIME, None)
         return {prompt.ROLE: role, prompt.INSTRUCTIONS: instructions, **situation}
 
-    def _lasting(self, standing: Mapping[str, str]) -> dict[str, str]:
+    def _lasting_instructions(self, standing: Mapping[str, str]) -> dict[str, str]:
         """Return the role and the repository's instructions, if the program takes a system text.
 
         The other standing texts stay out of it, because they may quote strangers.
@@ -275,7 +277,7 @@ class ProgramTurn:
             return {}
         return {topic: standing[topic] for topic in (prompt.ROLE, prompt.INSTRUCTIONS)}
 
-    async def _saved(self, session: AgentSession, result: Result) -> Result:
+    async def _save_session(self, session: AgentSession, result: Result) -> Result:
         """Save the program's session after a report, and return the result with the saved session.
 
         If the model never answered the prompt, the earlier session stays.
@@ -293,7 +295,7 @@ class ProgramTurn:
         await current.save(session.log)
         return structs.replace(result, session=current)
 
-    def _unexplained(self, result: Result) -> str:
+    def _unexplained_reason(self, result: Result) -> str:
         """Return the reason of a failure whose cause is not known, or '' for any other result."""
         if isinstance(result, ProgramResult) and (result.report.at_limit or result.report.gave_up):
             return ""
@@ -307,12 +309,12 @@ class ProgramTurn:
         Returns None if that works. Otherwise returns an outcome that holds the seat.
         """
         standing = await self._standing_texts(await self._briefing(session))
-        lasting = self._lasting(standing)
+        lasting = self._lasting_instructions(standing)
         text = "\n\n".join([*prompt.news(standing, prompt.digests(lasting)), prompt.PROBE])
         system = prompt.lasting_text(lasting)
         stage = Stage(name="probe", session=ProgramSession.new(), resume=False, system=system)
         result = await self._launcher.run(text, stage, phase)
-        if reason := self._unexplained(result):
+        if reason := self._unexplained_reason(result):
             return outcome_of(Misconfigured(reason, FIX_PROBE))
         outcome = self._outcome(result)
         return outcome if isinstance(outcome, Misconfigured | Unavailable) else None
@@ -320,7 +322,7 @@ class ProgramTurn:
     def _notes(self) -> NoteQueue | None:
         return None if (context := node_context(self._turn)) is None else context.told
 
-    async def _tell(
+    async def _run_follow_up(
         self, session: AgentSession, phase: Phase, stage: Stage, running: _Running
     ) -> tuple[Outcome, ProgramSession | None]:
         """Run a follow-up stage. Its notes count as delivered only once the program answers."""
@@ -342,7 +344,7 @@ class ProgramTurn:
         """
         earlier = Ack(stage.answer)
         try:
-            result = await self._saved(session, await running())
+            result = await self._save_session(session, await running())
             later = self._outcome(result)
         except BudgetExhausted:
             return earlier, None

@@ -51,10 +51,10 @@ def rewind(home: Path, pattern: str, ends: Ends) -> None:
         for name in files:
             path = Path(name)
             if name in ends:
-                with _opened(home, path, os.O_WRONLY) as file:
+                with _open_without_links(home, path, os.O_WRONLY) as file:
                     os.ftruncate(file, ends[name][0])
             else:
-                with _opened(home, path.parent) as folder:
+                with _open_without_links(home, path.parent) as folder:
                     os.unlink(path.name, dir_fd=folder)
     except OSError as error:
         log.warning("program_session_not_rewound", home=str(home), error=str(error))
@@ -69,12 +69,12 @@ def _files(home: Path, pattern: str) -> dict[str, int]:
 
 def _end(home: Path, name: str, size: int) -> tuple[int, str]:
     start = max(0, size - TAIL_BYTES)
-    with _opened(home, Path(name)) as file:
+    with _open_without_links(home, Path(name)) as file:
         return size, hashlib.sha256(os.pread(file, size - start, start)).hexdigest()
 
 
 @contextmanager
-def _opened(home: Path, below: Path, access: int = os.O_RDONLY) -> Iterator[int]:
+def _open_without_links(home: Path, below: Path, access: int = os.O_RDONLY) -> Iterator[int]:
     """Open a path below the home without following any link.
 
     A process that has outlived the program could add one at any time.

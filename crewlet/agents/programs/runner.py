@@ -172,12 +172,12 @@ class Passage:
                 pass
 
     def _hold(self) -> tuple[socket.socket, object] | None:
-        """Wait until a node listens, and return the result of `_connected`.
+        """Wait until a node listens, and return the result of `_connect_to_node`.
 
         Returns None if the client closes first. That client may have sent its request again on
         another connection, so passing this one on could pay for the same model request twice.
         """
-        while (found := _connected()) is None:
+        while (found := _connect_to_node()) is None:
             pause()
             while len(self._unanswered) < MAX_HELD_BYTES and _ready([self._client], [], 0)[0]:
                 if not (data := self._client.recv(CHUNK_BYTES)):
@@ -231,7 +231,7 @@ def _ready(
     return select.select(reading, writing, [], wait_s)[:2]
 
 
-def _connected() -> tuple[socket.socket, object] | None:
+def _connect_to_node() -> tuple[socket.socket, object] | None:
     """Connect to the node. Return the socket and an id of its listener, or None on failure."""
     node = socket.socket(socket.AF_UNIX)
     try:
@@ -245,7 +245,7 @@ def _connected() -> tuple[socket.socket, object] | None:
 
 def _is_listening(identity: object) -> bool:
     """Whether the same node still listens, which means that it has closed on purpose."""
-    if (found := _connected()) is None:
+    if (found := _connect_to_node()) is None:
         return False
     found[0].close()
     return found[1] == identity
@@ -288,7 +288,7 @@ class Runner:
         job = self._job
         program = self._program
         signal.signal(signal.SIGTERM, lambda *_: self._stop(STOPPED))
-        in_thread(serve, self._control, self._attended)
+        in_thread(serve, self._control, self._serve_node)
         for door in self._doors:
             in_thread(serve, door, lambda client: Passage(client, job["starts"]).run())
         in_thread(self._feed, program.stdin, job["stdin"].encode("utf-8", "replace"))
@@ -326,7 +326,7 @@ class Runner:
         self._cause = self._cause or cause
         self._ending.set()
 
-    def _attended(self, node: socket.socket) -> None:
+    def _serve_node(self, node: socket.socket) -> None:
         """Serve a node's connection to `runner.sock`. When it closes, `orphan_s` starts to run."""
         node.sendall(b"%d\n" % os.getpid())
         self._nodes.add(node)

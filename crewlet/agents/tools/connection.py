@@ -33,7 +33,7 @@ from crewlet.turns.contract.tool import ToolResult
 RELISTEN_S: Final = 30.0
 """The wait before a subscription to changes that has ended is opened again."""
 
-RESOURCES_S: Final = 3.0
+RESOURCES_TIMEOUT_S: Final = 3.0
 """How long the tool list waits for the list of resources."""
 
 _NOT_RUN: Final = (
@@ -47,7 +47,7 @@ _NOT_RUN: Final = (
 )
 """Errors with which a server refuses a request before it runs it."""
 
-_SHOWN: Final = 500
+_MAX_ERROR_CHARS: Final = 500
 """The most characters of a server's error that a message quotes."""
 
 log = structlog.get_logger(__name__)
@@ -128,18 +128,20 @@ class Connection:
         error = cause_of(error)
         if isinstance(error, OAuthError) and self._logins is not None:
             return self._logins.failure(self._spec, error)
-        text = redacted(str(error))[:_SHOWN]
+        text = redacted(str(error))[:_MAX_ERROR_CHARS]
         if isinstance(error, TimeoutError) and not isinstance(error, Overdue):
             text = f"did not answer within {self._spec.start_timeout_s:g} s (`start_timeout_s`)"
         elif isinstance(error, MCPError) and not isinstance(error, ConnectionClosedError):
             if error.code not in (limits.ANSWER_LOST, limits.NOT_ACCEPTED):
                 text = f"answered with an error: {text}"
             if error.code == types.URL_ELICITATION_REQUIRED:
-                text += f"; a person must first visit: {redacted(str(error.data))[:_SHOWN]}"
+                text += (
+                    f"; a person must first visit: {redacted(str(error.data))[:_MAX_ERROR_CHARS]}"
+                )
         elif isinstance(error, ConnectionClosedError) or type(error).__module__ == "httpx2":
             cause = error.__cause__
             detail = text if cause is None else redacted(str(cause)) or type(cause).__name__
-            text = f"could not be reached or closed the connection: {detail[:_SHOWN]}"
+            text = f"could not be reached or closed the connection: {detail[:_MAX_ERROR_CHARS]}"
         elif not isinstance(error, StartFailed | Overdue):
             text = f"sent an answer that cannot be used: {' '.join(text.split())}"
         return self.transport.failure(text, error)
@@ -251,7 +253,9 @@ class Connection:
         if self._has_resources is None:
             self._has_resources = True
             with suppress(TimeoutError):
-                async with asyncio.timeout(min(RESOURCES_S, self._spec.start_timeout_s / 4)):
+                async with asyncio.timeout(
+                    min(RESOURCES_TIMEOUT_S, self._spec.start_timeout_s / 4)
+                ):
                     self._has_resources = bool((await self._resources(None))[0])
         return bool(self._has_resources)
 

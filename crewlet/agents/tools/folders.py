@@ -102,16 +102,16 @@ class Folders:
         if self.in_company_folder(spec):
             yield LaunchSpec(self.company, (program, *words))
             return
-        command = (program, *map(self._anchored, words))
+        command = (program, *map(self._absolute_if_file, words))
         if wants_checkout(spec) and (scope.checkout or scope.open):
             async with _in_checkout(command, scope) as launch:
                 yield launch
         elif spec.per == "seat":
-            folder = self._own() / (seat or ".shared") / spec.name
+            folder = self._servers_folder() / (seat or ".shared") / spec.name
             folder.mkdir(parents=True, exist_ok=True)
             yield LaunchSpec(folder, command)
         else:
-            folder = Path(tempfile.mkdtemp(dir=self._own() / ".conversations"))
+            folder = Path(tempfile.mkdtemp(dir=self._servers_folder() / ".conversations"))
             try:
                 yield LaunchSpec(folder, command)
             finally:
@@ -121,7 +121,7 @@ class Folders:
         if self._root is not None and self._data is None:
             shutil.rmtree(self._root, ignore_errors=True)
 
-    def _anchored(self, word: str) -> str:
+    def _absolute_if_file(self, word: str) -> str:
         """Make a word absolute if it names a file in the company's folder.
 
         So `python server.py` runs the company's file, and not one of that name in a checkout.
@@ -131,7 +131,7 @@ class Folders:
                 return str(self.company / word)
         return word
 
-    def _own(self) -> Path:
+    def _servers_folder(self) -> Path:
         """Return the parent of the servers' own folders, and create it on first use."""
         if self._root is None:
             data = self._data

@@ -75,7 +75,7 @@ def question(tool: str, form: Form) -> str:
     elif not form.fields or _is_confirmation(form):
         lines.append("Answer `yes`, or `no` to decline.")
     else:
-        lines += (_described(name, form) for name in form.fields)
+        lines += (_field_line(name, form) for name in form.fields)
         how = "the value" if len(form.fields) == 1 else "a line `name: value` for each field"
         needs_value = any("default" not in form.fields[name] for name in form.required)
         defaults = "" if needs_value else ", `yes` for the defaults"
@@ -93,7 +93,7 @@ def reply_to(form: Form, answer: str) -> Reply:
             raise ValueError("only `yes` or `no` fits")
         return Reply("accept", None if form.url else {})
     content = {name: one["default"] for name, one in form.fields.items() if "default" in one}
-    for name, value in _given(form, answer).items():
+    for name, value in _values_in(form, answer).items():
         if name not in form.fields:
             raise ValueError(f"there is no field {name[:80]!r}")
         content[name] = _value(name, form.fields[name], value)
@@ -107,7 +107,7 @@ def _is_confirmation(form: Form) -> bool:
     return [one.get("type") for one in form.fields.values()] == ["boolean"]
 
 
-def _given(form: Form, answer: str) -> Mapping[str, Any]:
+def _values_in(form: Form, answer: str) -> Mapping[str, Any]:
     """Return the values that the answer gives, by field name.
 
     The answer is a JSON object, lines `name: value`, or just the value if there is only one field.
@@ -175,7 +175,7 @@ def _choices(field: Mapping[str, Any]) -> list[tuple[Any, str]]:
     return [(one["const"], str(one.get("title", one["const"]))) for one in titled if "const" in one]
 
 
-def _described(name: str, form: Form) -> str:
+def _field_line(name: str, form: Form) -> str:
     """Return the line of the question that describes one field."""
     field = form.fields[name]
     choices = _choices(field) or _choices(_items(field))

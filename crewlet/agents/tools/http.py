@@ -30,7 +30,7 @@ from crewlet.company.secret import Secret
 from crewlet.company.sections.tools import ServerAddress
 from crewlet.errors import SeatBlocked
 
-CONNECT_S: Final = 10.0
+CONNECT_TIMEOUT_S: Final = 10.0
 
 _OF_THE_PROTOCOL: Final = ("accept", "accept-encoding", "content-type", "mcp-protocol-version")
 """Headers that `headers` adds only to a request that lacks them."""
@@ -93,7 +93,7 @@ class HttpTransport:
             auth=self._auth,
             # The size of a compressed answer says nothing about its size when parsed.
             headers={"accept-encoding": "identity"},
-            timeout=httpx2.Timeout(None, connect=CONNECT_S),
+            timeout=httpx2.Timeout(None, connect=CONNECT_TIMEOUT_S),
             trust_env=False,
         )
         url = self._address.url

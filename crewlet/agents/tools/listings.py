@@ -7,7 +7,7 @@ from typing import Final
 from crewlet.agents.tools.offer import ListedTool
 from crewlet.company.sections.tools import ServerAddress
 
-FRESH_S: Final = 3600.0
+CACHE_S: Final = 3600.0
 
 ZERO_TTL_S: Final = 10.0
 """How long a list is kept if its server allows 0 s, so that not every turn has to read it."""
@@ -26,20 +26,20 @@ class Listing:
         self.unused: set[str] = set()
         self.read_at = _now()
         self._valid = False
-        self._ttl_s = FRESH_S
+        self._ttl_s = CACHE_S
         self._busy_until = 0.0
 
     def put(self, tools: Sequence[ListedTool], ttl_s: float | None) -> None:
         """Store a new list. `ttl_s` is how long the server lets it be kept, if it says so."""
         self.tools, self.read_at, self._valid = tools, _now(), True
-        self._ttl_s = FRESH_S if ttl_s is None else ttl_s
+        self._ttl_s = CACHE_S if ttl_s is None else ttl_s
 
     def expire(self) -> None:
         self._valid = False
 
     def is_valid(self) -> bool:
         """Whether the list serves the calls of a turn that has been offered its tools."""
-        return self._valid and _now() - self.read_at < FRESH_S
+        return self._valid and _now() - self.read_at < CACHE_S
 
     def is_fresh(self, *, needs_start: bool) -> bool:
         """Whether a new turn may use the list without reading it again.
@@ -47,11 +47,11 @@ class Listing:
         `needs_start` means that reading the list would start the server's process. A TTL of 0, the
         default of SDKs, is then ignored. Otherwise every turn would start every server.
         """
-        kept_s = self._ttl_s or (FRESH_S if needs_start else ZERO_TTL_S)
+        kept_s = self._ttl_s or (CACHE_S if needs_start else ZERO_TTL_S)
         return self.is_valid() and _now() - self.read_at < kept_s
 
     def back_off(self, seconds: float) -> None:
-        self._busy_until = _now() + min(seconds, FRESH_S)
+        self._busy_until = _now() + min(seconds, CACHE_S)
 
     def wait_s(self) -> float:
         """The rest of the time for which the server has asked not to be called."""
@@ -67,7 +67,7 @@ class Listings:
     def of(self, address: ServerAddress) -> Listing:
         """Return the address's listing. Adding a new one drops those not read for two hours."""
         if address not in self._listings:
-            since = _now() - 2 * FRESH_S
+            since = _now() - 2 * CACHE_S
             kept = {key: one for key, one in self._listings.items() if one.read_at > since}
             self._listings = kept | {address: Listing()}
         return self._listings[address]

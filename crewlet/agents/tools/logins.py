@@ -28,7 +28,7 @@ from crewlet.common.text_files import decoded
 from crewlet.company.sections.tool_oauth import OAuthSpec
 from crewlet.company.sections.tools import ServerAddress, ToolServerSpec
 
-ASSERTION_S: Final = 120
+ASSERTION_VALID_S: Final = 120
 """How long a signed client assertion is valid."""
 
 _TYPES: Final = "urn:ietf:params:oauth:token-type:"
@@ -122,7 +122,7 @@ class Logins:
             )
         grants: Mapping[str, oauth.Grant] = {
             "client_credentials": oauth.client_credentials,
-            "id_token": oauth.jwt_bearer(partial(self._exchanged, spec)),
+            "id_token": oauth.jwt_bearer(partial(self._exchange_token, spec)),
         }
         return oauth.ServerSettings(
             client=client,
@@ -132,7 +132,7 @@ class Logins:
             allow_fixed_redirect_uri=bool(spec.issuer),
         )
 
-    async def _exchanged(self, spec: OAuthSpec, context: oauth.GrantContext) -> str:
+    async def _exchange_token(self, spec: OAuthSpec, context: oauth.GrantContext) -> str:
         """Exchange the company's ID token for a grant for this server (RFC 8693)."""
         try:
             token = decoded(await asyncio.to_thread((self._folder / spec.id_token_file).read_bytes))
@@ -221,7 +221,7 @@ def _signer(spec: OAuthSpec) -> oauth.AssertionProvider | None:
     async def sign(audience: str) -> str:
         now = int(time.time())
         client = spec.client_id
-        times = {"iat": now, "exp": now + ASSERTION_S, "jti": secrets.token_hex(16)}
+        times = {"iat": now, "exp": now + ASSERTION_VALID_S, "jti": secrets.token_hex(16)}
         claims = {"iss": client, "sub": client, "aud": audience, **times}
         return jwt.encode(claims, key, algorithm)  # type: ignore[arg-type]
 

@@ -29,7 +29,7 @@ STARTS_AT_ONCE: Final = 2
 SLOW_START_S: Final = 10.0
 """A start that takes longer no longer delays the others: it probably waits for the network."""
 
-SWEEP_S: Final = 1.0
+SWEEP_EVERY_S: Final = 1.0
 """How often the pool looks for servers that it can stop."""
 
 RESUME_S: Final = 3600.0
@@ -336,7 +336,7 @@ class ServerPool:
 
     def _sweep_later(self) -> None:
         loop = asyncio.get_running_loop()
-        self._sweeper = loop.call_later(SWEEP_S, self._sweep, context=contextvars.Context())
+        self._sweeper = loop.call_later(SWEEP_EVERY_S, self._sweep, context=contextvars.Context())
 
     def _sweep(self) -> None:
         """Retire the servers that no seat of this node has any more, or that are idle too long."""

@@ -19,7 +19,7 @@ from crewlet.turns.contract.tool import ToolResult
 MAX_QUESTIONS: Final = 10
 """The most questions that a server may ask in one call. Further ones are cancelled."""
 
-CANCEL_S: Final = 2.0
+CANCEL_TIMEOUT_S: Final = 2.0
 """How long a cancelled request may take to tell the server."""
 
 CURRENT: Final[contextvars.ContextVar[RunningCall]] = contextvars.ContextVar("running_call")
@@ -86,7 +86,7 @@ class RunningCall:
 
     async def cancel(self) -> None:
         if self.task.cancel():
-            await asyncio.wait([self.task], timeout=CANCEL_S)
+            await asyncio.wait([self.task], timeout=CANCEL_TIMEOUT_S)
 
     def _answer(self, caller: Caller) -> Form | None:
         """Let the caller answer the waiting questions. Return the first that it cannot, or None."""

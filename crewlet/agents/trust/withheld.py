@@ -13,7 +13,7 @@ from crewlet.turns.contract.tool import Tool
 WITHHELD: Final = "withheld"
 """The key of the note in the conversation log that lists the withheld tools."""
 
-NAMED: Final = 8
+MAX_NAMED_TOOLS: Final = 8
 """How many withheld tools are named for each setting. The rest are counted."""
 
 
@@ -44,7 +44,7 @@ def _names(group: Sequence[Tool], offered: Collection[str]) -> str:
     names = [tool.name for tool in group if tool.name not in offered]
     if len(names) == len(group) and not group[0].server:
         names = list(dict.fromkeys(f"{name.partition('_')[0]}_*" for name in names))
-    return listed(names, NAMED) if names else ""
+    return listed(names, MAX_NAMED_TOOLS) if names else ""
 
 
 def refusal(tool: Tool, *, insiders: bool) -> str:

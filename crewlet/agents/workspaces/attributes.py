@@ -47,7 +47,7 @@ async def exempt_files(
         file.write_bytes(b"".join(line + b"\n" for line in others))
     if rules is None:
         rules = "".join(await _grep(tree, "-h", "-e", "", "--", "*.gitattributes"))
-    names = await _contradicting(tree, rules)
+    names = await _contradicting_files(tree, rules)
     own = [*map(_line_for, names)]
     if own:
         file.parent.mkdir(exist_ok=True)
@@ -67,7 +67,7 @@ def note_on(names: list[str]) -> str:
     )
 
 
-async def _contradicting(tree: Tree, rules: str) -> list[str]:
+async def _contradicting_files(tree: Tree, rules: str) -> list[str]:
     """Return the files whose committed content contradicts their attributes.
 
     The search reads the committed bytes, so neither an edit nor a file's time affects it.
@@ -83,11 +83,11 @@ async def _contradicting(tree: Tree, rules: str) -> list[str]:
         filled = set(await _grep(tree, "-l", "-e", "", *in_lfs))  # an empty file is always valid
         found |= filled - set(await _grep(tree, "-l", "^oid sha256:", *in_lfs))
     if "encoding" in rules:
-        found.update(await _misencoded(tree))
+        found.update(await _misencoded_files(tree))
     return sorted(found)
 
 
-async def _misencoded(tree: Tree) -> list[str]:
+async def _misencoded_files(tree: Tree) -> list[str]:
     """Return the files with a `working-tree-encoding` that a checkout would show as changed.
 
     They are checked out into an empty folder, hashed again, and compared with the index.

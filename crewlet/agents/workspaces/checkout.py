@@ -167,7 +167,7 @@ class Checkout:
         new.path.mkdir()
         await new._tree.init(self.origin.branch)
         new._tree.exclude(["__pycache__/"])  # or each run of Python would look like work
-        await new._sanitized()
+        await new._sanitized_tree()
         notes = await new._follow(fetched, is_empty=True)
         new.path.rename(self.path)
         self._base = fetched.base
@@ -182,7 +182,7 @@ class Checkout:
     async def update(self, fetched: FetchedRefs) -> list[str]:
         """Follow the repository as far as that loses no work. Return what the turn must know."""
         self._base = fetched.base
-        tree = await self._sanitized()
+        tree = await self._sanitized_tree()
         branch = self.origin.branch
         if not await tree.succeeds("rev-parse", "--git-dir"):
             raise Damaged("git does not recognise its .git folder")
@@ -212,7 +212,11 @@ class Checkout:
         self.starts = tuple(filter(None, (*earlier, upstream.base)))
         names = {"branch": branch, "base": fetched.base, "default": fetched.default}
         await asyncio.to_thread(refs.lend, tree.git_dir, _lent(fetched, upstream), **names)
-        found = CheckoutState(head="", on=branch) if is_empty else await self._found(upstream, seen)
+        found = (
+            CheckoutState(head="", on=branch)
+            if is_empty
+            else await self._read_state(upstream, seen)
+        )
         work = self._merged_work(fetched)
         copy = ""
         if work and found.on == branch and await work.outdates(found.head):
@@ -288,7 +292,7 @@ class Checkout:
         """Whether `git fsck` fails. It reads every object, so ask only after git has failed."""
         if not self.path.exists():
             return False
-        return not await (await self._sanitized()).succeeds("fsck", "--no-dangling")
+        return not await (await self._sanitized_tree()).succeeds("fsck", "--no-dangling")
 
     def rest(self) -> None:
         """Make the checkout small until its next turn."""
@@ -299,7 +303,7 @@ class Checkout:
 
         `force` replaces only commits that this checkout once had.
         """
-        tree = structs.replace(await self._sanitized(), env=env)
+        tree = structs.replace(await self._sanitized_tree(), env=env)
         branch = self.origin.branch
         await remove_stale_locks(tree.git_dir, self.path)
         if await self._index.has_submodules(tree):
@@ -343,13 +347,13 @@ class Checkout:
         The node keeps a copy of a branch that was amended after its merge. No turn has to push such
         a copy, so it counts only `with_copies`, as when the checkout is about to be deleted.
         """
-        tree = await self._sanitized()
+        tree = await self._sanitized_tree()
         has_submodules = await self._index.has_submodules(tree)
         found = (
             (await submodules.changed_files(tree), "changed file"),
             (await self._unpushed_commits(tree, with_copies=with_copies), "commit"),
             (await submodules.with_work(tree) if has_submodules else 0, "submodule"),
-            (len(await self._ignored(tree)), "ignored file"),
+            (len(await self._ignored_files(tree)), "ignored file"),
         )
         return ", ".join(counted(number, noun) for number, noun in found if number)
 
@@ -404,17 +408,17 @@ class Checkout:
             starts=await asyncio.to_thread(refs.tips, self._tree.git_dir, self._base),
             others=others,
             from_elsewhere=not is_own,
-            left=await self._uncommitted() if unpushed else (),
+            left=await self._uncommitted_files() if unpushed else (),
         )
 
-    async def _uncommitted(self) -> tuple[str, ...]:
-        tree = await self._sanitized()
+    async def _uncommitted_files(self) -> tuple[str, ...]:
+        tree = await self._sanitized_tree()
         changed = (entry[3:] for entry in await tree.status("-unormal"))
-        return (*changed, *await self._ignored(tree))[:NAMED_FILES]
+        return (*changed, *await self._ignored_files(tree))[:NAMED_FILES]
 
     async def differs_from(self, base: str) -> bool:
         """Whether the commits since `base` change a file."""
-        tree = await self._sanitized()
+        tree = await self._sanitized_tree()
         return bool(await changes_between(tree.git_dir, base, await self._head()))
 
     def note_written(self, name: str) -> None:
@@ -424,9 +428,9 @@ class Checkout:
 
     async def ignored(self) -> list[str]:
         """Return those files of `note_written` that a commit leaves out."""
-        return await self._ignored(await self._sanitized())
+        return await self._ignored_files(await self._sanitized_tree())
 
-    async def _ignored(self, tree: Tree) -> list[str]:
+    async def _ignored_files(self, tree: Tree) -> list[str]:
         untracked = await self._index.untracked(tree, self._written())
         if not (names := [f":(literal){name}" for name in untracked]):
             return []
@@ -446,7 +450,7 @@ class Checkout:
 
     async def snapshot(self) -> Snapshot:
         """Return the checkout's `Snapshot`. Ask for a new one after a process has run here."""
-        return Snapshot(await self._sanitized(), self.origin.branch)
+        return Snapshot(await self._sanitized_tree(), self.origin.branch)
 
     async def files(self) -> list[str]:
         """Return a line with the name and the object of each file that git tracks.
@@ -455,11 +459,11 @@ class Checkout:
         if self.is_new:  # the clone has listed them already
             rows = (row.split(" ", 2) for row in await self.clone.files(self._made_at))
             return [f"{mode} " + rest.replace("\t", " 0\t", 1) for mode, _, rest in rows]
-        return await self._index.entries(await self._sanitized())
+        return await self._index.entries(await self._sanitized_tree())
 
     async def commit_edits(self, message: str) -> None:
         """Commit all changed and new files. An unfinished merge or rebase stays as it is."""
-        tree = await self._sanitized()
+        tree = await self._sanitized_tree()
         await remove_stale_locks(tree.git_dir, self.path)
         await Snapshot(tree, self.origin.branch).restore()
         is_merging = await tree.commit_of("MERGE_HEAD") or await tree.git("ls-files", "--unmerged")
@@ -491,7 +495,7 @@ class Checkout:
             raise Conflicts(str(error), paths.split("\0")[:-1]) from None
         if had_submodules:
             await tree.git("clean", "--quiet", "-ffd")  # a merge leaves a removed submodule behind
-        tree = await self._sanitized()  # and the old URL of one that has moved
+        tree = await self._sanitized_tree()  # and the old URL of one that has moved
         await self._fill_submodules(tree)
         for name in self.unfilled:  # outdated files must not let a check pass
             await asyncio.to_thread(remove_tree, self.path / name)
@@ -522,7 +526,7 @@ class Checkout:
 
     async def resolve(self, name: str) -> str:
         """Return the id of an object as a push would send it, or ''."""
-        tree = await self._sanitized()
+        tree = await self._sanitized_tree()
         with suppress(GitFailed):
             return await tree.git("--no-replace-objects", "rev-parse", "--verify", name)
         return ""
@@ -538,7 +542,7 @@ class Checkout:
 
     async def changes_since(self, commit: str) -> tuple[list[str], list[str]]:
         """The new commits, and the files that differ from `commit`, each as a line."""
-        tree = await self._sanitized()
+        tree = await self._sanitized_tree()
         plain = ("--no-renames", "--ignore-submodules=dirty", "--no-ext-diff", "--name-only", "-z")
         commits = ""
         files = await tree.git("ls-files", "-z", "--others", "--exclude-standard")
@@ -556,8 +560,12 @@ class Checkout:
         does what no commit holds: nested repositories, submodules and an unfinished merge.
         """
         await self.commit_edits(f"{UNFINISHED}\n\nIts checkout was put away.")
-        tree = await self._sanitized()
-        kept = [".git", *(entry[3:] for entry in await tree.status()), *await self._ignored(tree)]
+        tree = await self._sanitized_tree()
+        kept = [
+            ".git",
+            *(entry[3:] for entry in await tree.status()),
+            *await self._ignored_files(tree),
+        ]
         kept += (str(one.path.relative_to(self.path)) for one in await submodules.registered(tree))
         for marker in tree.git_dir.glob(f"{SET_UP}*"):
             remove_tree(marker)
@@ -569,7 +577,9 @@ class Checkout:
     async def bring_back(self) -> None:
         """Undo `put_away`. The folder appears when it is complete."""
         path = self.path.with_suffix(SAVED)
-        tree = await Checkout(path, self.clone, self.origin, self._env, self._one_host)._sanitized()
+        tree = await Checkout(
+            path, self.clone, self.origin, self._env, self._one_host
+        )._sanitized_tree()
         await remove_stale_locks(tree.git_dir, path)
         missing = [entry[3:] for entry in await tree.status() if entry.startswith(" D")]
         for start in range(0, len(missing), MAX_FILES):
@@ -605,7 +615,7 @@ class Checkout:
             one_host=self._one_host,
         )
 
-    async def _sanitized(self) -> Tree:
+    async def _sanitized_tree(self) -> Tree:
         tree = self._tree
         await asyncio.to_thread(self._sanitize, tree)
         return tree
@@ -651,7 +661,7 @@ class Checkout:
             return not await work.later_commits(pushed)
         return await self._contains(base, pushed)
 
-    async def _found(self, upstream: Upstream, seen: str) -> CheckoutState:
+    async def _read_state(self, upstream: Upstream, seen: str) -> CheckoutState:
         """Describe the checkout before it follows. `seen` is the remote branch at the last turn."""
         options = ("--branch", "--no-ahead-behind", "-uno", "--ignore-submodules=all")
         lines = (await self._tree.git("status", "--porcelain=v2", *options)).split("\n")

@@ -207,8 +207,8 @@ class BareClone:
         if not ask and file.exists():
             return os.fsdecode(file.read_bytes())
         listing = await self._ask(url, env, "ls-remote", "--symref", "--", url, "HEAD")
-        found = re.match(r"ref: refs/heads/(\S+)", listing)
-        name = found[1] if found else ""
+        matched = re.match(r"ref: refs/heads/(\S+)", listing)
+        name = matched[1] if matched else ""
         file.write_bytes(os.fsencode(name))
         return name
 

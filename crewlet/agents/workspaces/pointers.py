@@ -68,16 +68,16 @@ async def moved_pointer(parent: Git, submodule: Git, name: str, commit: str) -> 
     current = re.findall(r"(?m)^160000 commit (\w+)", entry)
     is_staged = current != [commit]
     since_push = next((heads[: at + 1] for at, (_, by) in enumerate(moves) if by == BY_PUSH), [])
-    has_changed = is_staged or await _replaced(parent, name, since_push)
+    has_changed = is_staged or await _replaced_pointers(parent, name, since_push)
     moved = moved_last(
-        was_recorded=visited[0] in current + await _replaced(parent, name, heads),
+        was_recorded=visited[0] in current + await _replaced_pointers(parent, name, heads),
         was_at_pointer=commit in visited,
         is_as_pushed=bool(since_push) and not has_changed,
     )
     return None if moved == "submodule" else Pointer(name, commit, is_staged, moved == "unclear")
 
 
-async def _replaced(git: Git, name: str, heads: Sequence[str]) -> list[str]:
+async def _replaced_pointers(git: Git, name: str, heads: Sequence[str]) -> list[str]:
     """Return the pointers that were replaced as HEAD moved through `heads` (newest first)."""
     moves = "".join(f"{new} {old}\n" for new, old in pairwise(heads))
     diff = ("diff-tree", "--stdin", "-r", "--no-commit-id", "--ignore-submodules=none")

@@ -133,10 +133,10 @@ def _rewrite(git_dir: Path, change: Callable[[dict[str, str]], dict[str, str]]) 
 
 def _read(path: Path) -> dict[str, str]:
     try:
-        found = path.lstat()
+        status = path.lstat()
     except FileNotFoundError:
         return {}
-    if not stat.S_ISREG(found.st_mode) or found.st_size > _MAX_BYTES:
+    if not stat.S_ISREG(status.st_mode) or status.st_size > _MAX_BYTES:
         raise OSError(f"{path} is not a list of refs")
     lines = (line.partition(" ") for line in os.fsdecode(path.read_bytes()).split("\n"))
     return {name: commit for commit, _, name in lines if name.startswith("refs/")}

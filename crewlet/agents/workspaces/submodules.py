@@ -49,7 +49,7 @@ async def registered(parent: Tree) -> list[Submodule]:
     entries = (await parent.git("ls-files", "--stage", "-z")).split("\0")
     links = (one.partition("\t") for one in entries if one.startswith("160000 "))
     commits = {path: facts.split()[1] for facts, _, path in links}
-    declared = await _declared(parent) if commits else {}
+    declared = await _declared_trees(parent) if commits else {}
     found = []
     for name, commit in commits.items():
         path = parent.path / name
@@ -158,7 +158,7 @@ async def filled(parent: Tree, depth: int = 1) -> AsyncIterator[Tree]:
                 yield inner
 
 
-async def _declared(parent: Tree) -> dict[str, Tree]:
+async def _declared_trees(parent: Tree) -> dict[str, Tree]:
     """Return the trees of the submodules in `.gitmodules`, by their paths.
 
     `git submodule init` checks their names and resolves relative URLs.

@@ -22,7 +22,7 @@ from crewlet.agents.workspaces.sandbox.caches import Caches
 from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.common import disk
 
-FLUSH_S: Final = 60.0
+FLUSH_EVERY_S: Final = 60.0
 
 _LOSS: Final = (
     "The machine went down, and came back at {now:%F %T} UTC. Your checkout was made anew from "

@@ -70,8 +70,8 @@ def unlinked_bytes(roots: Iterable[Path]) -> int:
         for descriptor in _entries(process / "fd"):
             with suppress(OSError):
                 is_below = str(Path(descriptor).readlink()).startswith(starts)
-                if is_below and (found := descriptor.stat()).st_nlink == 0:
-                    sizes[found.st_ino] = found.st_blocks * 512
+                if is_below and (status := descriptor.stat()).st_nlink == 0:
+                    sizes[status.st_ino] = status.st_blocks * 512
     return sum(sizes.values())
 
 
@@ -122,12 +122,12 @@ def free(file: WrittenFile, *, keep_head: bool) -> None:
     path = file.root / file.name
     folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        found = os.lstat(path.name, dir_fd=folder)
-        if found.st_ino != file.inode:
+        status = os.lstat(path.name, dir_fd=folder)
+        if status.st_ino != file.inode:
             raise FileNotFoundError(path)
-        if stat.S_ISDIR(found.st_mode):
+        if stat.S_ISDIR(status.st_mode):
             os.rmdir(path.name, dir_fd=folder)
-        elif keep_head and found.st_nlink == 1:
+        elif keep_head and status.st_nlink == 1:
             flags = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK
             with os.fdopen(os.open(path.name, flags, dir_fd=folder), "wb") as opened:
                 opened.truncate(HEAD_BYTES)
@@ -143,11 +143,11 @@ def _walk(root: Path) -> Iterator[WrittenFile]:
         folder = left.pop()
         for entry in _entries(root / folder):
             with suppress(OSError):  # the command may be at work
-                found = entry.stat(follow_symlinks=False)
+                status = entry.stat(follow_symlinks=False)
                 name = folder + entry.name
-                size = max(found.st_blocks * 512, _LEAST_BYTES)
-                yield WrittenFile(root, name, size, found.st_ctime_ns, found.st_ino)
-                if stat.S_ISDIR(found.st_mode):
+                size = max(status.st_blocks * 512, _LEAST_BYTES)
+                yield WrittenFile(root, name, size, status.st_ctime_ns, status.st_ino)
+                if stat.S_ISDIR(status.st_mode):
                     left.append(f"{name}/")
 
 

@@ -64,12 +64,12 @@ class BucketLeases:
 
     async def list(self) -> Sequence[Lease]:
         """All readable leases. Seats and singletons are read before nodes."""
-        found: list[Lease] = []
+        leases: list[Lease] = []
         with _lease_errors():
             for kind in (*_HELD, NODE):
                 entries = await self._store.list(LEASES, _prefix(kind))
-                found += [lease for entry in entries if (lease := self._lease_in(entry))]
-        return found
+                leases += [lease for entry in entries if (lease := self._lease_in(entry))]
+        return leases
 
     async def nodes(self) -> Sequence[Lease]:
         """The node rows that can be read, without the cost of reading every seat's row."""
@@ -90,7 +90,7 @@ class BucketLeases:
         reached("after_lease_cas")
         return msgspec.structs.replace(lease, revision=revision)
 
-    def watch(self, heard: LeaseListener) -> Awaitable[Watch]:
+    def watch(self, listener: LeaseListener) -> Awaitable[Watch]:
         """Report every readable lease, then each write.
 
         Nodes never delete rows. One that an operator deletes is reported without an owner.
@@ -99,9 +99,9 @@ class BucketLeases:
         def on_entry(entry: Entry) -> None:
             if entry.gone:
                 log.error("lease_row_deleted", key=entry.key)
-                heard(_gone(entry))
+                listener(_deleted_lease(entry))
             elif (lease := self._lease_in(entry)) is not None:
-                heard(lease)
+                listener(lease)
 
         return self._watch(on_entry)
 
@@ -115,7 +115,7 @@ class BucketLeases:
             return await self._store.watch(LEASES, "", on_entry)
 
 
-def _gone(entry: Entry) -> Lease:
+def _deleted_lease(entry: Entry) -> Lease:
     """Return a lease without an owner, for a row that was deleted."""
     kind, _, name = entry.key.partition(".")
     resource = f"{kind}:{name}"

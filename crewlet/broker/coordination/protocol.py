@@ -23,7 +23,7 @@ from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.coordination.store import Store
 from crewlet.errors import NodeRefused
 
-POLL_S: Final = 0.25
+LEASE_POLL_S: Final = 0.25
 LOG_EVERY_S: Final = 5.0
 DEFAULT_TTL_S: Final = Timing().ttl_s
 
@@ -71,7 +71,7 @@ async def refuse_older_nodes(
                     at_most_s=round(left_s, 1),
                     reason="this node starts when their leases lapse, and refuses if one renews",
                 )
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(LEASE_POLL_S)
 
 
 async def _release(leases: BucketLeases, dead: Sequence[Lease]) -> bool:

@@ -16,10 +16,10 @@ from crewlet.broker.coordination.store import Bucket, Conflict, Entry, Store
 from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
 
-BATCH: Final = 2_000
+MAX_ROWS_PER_ERASE: Final = 2_000
 """The most rows that one request erases. Writes of leases to the same stream must wait for it."""
 
-MOST: Final = 100_000
+MAX_COLLECTED_ROWS: Final = 100_000
 """The most ended rows that a sweep collects before it erases them."""
 
 DELETED_KEPT: Final = timedelta(days=8)
@@ -60,7 +60,7 @@ async def erase_ended(store: Store, rule: Rule[Any], now: datetime) -> int:
         needed, ended = await _old_rows(store, rule, now)
         await _erase(store, rule.table.bucket, needed, ended)
         count += len(ended)
-        if len(ended) < MOST:
+        if len(ended) < MAX_COLLECTED_ROWS:
             return count
 
 
@@ -83,7 +83,7 @@ async def _old_rows(
                 row = rule.table.decode(store, entry)
                 if (at := rule.time_of(row.value)) is None:
                     continue
-                if abs(now - at) < rule.kept or len(ended) == MOST:
+                if abs(now - at) < rule.kept or len(ended) == MAX_COLLECTED_ROWS:
                     break
                 # A row from far in the future is kept, but does not end the walk.
                 is_needed = at > now or await rule.is_needed(row)
@@ -126,7 +126,7 @@ async def _erase(
     for entry in needed_among_ended:
         with suppress(Conflict):  # it has a later revision already
             await store.update(bucket, entry.key, entry.value, entry.revision)
-    for _, revision in (*ended[BATCH - 1 : -1 : BATCH], ended[-1]):
+    for _, revision in (*ended[MAX_ROWS_PER_ERASE - 1 : -1 : MAX_ROWS_PER_ERASE], ended[-1]):
         await store.erase(bucket, "", revision)
 
 

@@ -22,7 +22,7 @@ from crewlet.broker.coordination.store import Bucket, Conflict, Entry, Store
 from crewlet.broker.coordination.unreadable import DECODE_ERRORS, UnreadableRow, report
 from crewlet.errors import StoreUnavailable
 
-TRIES: Final = 50
+MAX_CHANGE_TRIES: Final = 50
 """The most tries of one `change`, if other writes keep coming first."""
 
 TABLES: Final[list[StoreTable[Any]]] = []
@@ -253,7 +253,7 @@ class StoreTable[T]:
         Nothing is written if it returns None, or an equal value unless `touch` is set. A caller
         that has just read the row passes it (or None) as `known`, which saves the first read.
         """
-        for _ in range(TRIES):
+        for _ in range(MAX_CHANGE_TRIES):
             row = await self.read(store, key) if known is UNSET else known
             known = UNSET
             before = absent if row is None else row.value

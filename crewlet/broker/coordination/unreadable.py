@@ -17,10 +17,10 @@ from crewlet.errors import StoreUnavailable
 
 DECODE_ERRORS: Final = (msgspec.MsgspecError, ValueError, RecursionError)
 
-MOST: Final = 100
+MAX_REMEMBERED_ROWS: Final = 100
 """How many unreadable rows a node remembers. Further ones are only logged."""
 
-_found: Final = WeakKeyDictionary[Store, dict[str, tuple[Bucket, Entry]]]()
+_rows_by_store: Final = WeakKeyDictionary[Store, dict[str, tuple[Bucket, Entry]]]()
 """The unreadable rows of each store, by `BUCKET/KEY`."""
 
 log = structlog.get_logger(__name__)
@@ -35,11 +35,11 @@ class UnreadableRow(StoreUnavailable):
 def report(store: Store, bucket: Bucket, entry: Entry, error: Exception) -> UnreadableRow:
     """Remember the row, and return the error to raise. It quotes no value: one may be a secret."""
     name = f"{bucket.name}/{entry.key}"
-    found = _found.setdefault(store, {})
-    if name not in found:
+    rows = _rows_by_store.setdefault(store, {})
+    if name not in rows:
         log.error("row_unreadable", row=name, error=type(error).__name__)
-    if name in found or len(found) < MOST:
-        found[name] = bucket, entry
+    if name in rows or len(rows) < MAX_REMEMBERED_ROWS:
+        rows[name] = bucket, entry
     return UnreadableRow(f"the stored row {name} cannot be read; see `crewlet alarms`")
 
 
@@ -50,13 +50,13 @@ def report_lost(store: Store, bucket: Bucket, key: str) -> UnreadableRow:
 
 async def still_unreadable(store: Store) -> tuple[str, ...]:
     """Return the reported rows that have not changed since, each as `BUCKET/KEY`."""
-    found = _found.get(store, {})
+    rows = _rows_by_store.get(store, {})
     with suppress(StoreUnavailable):
-        for name, (bucket, entry) in list(found.items()):
+        for name, (bucket, entry) in list(rows.items()):
             current = await store.get(bucket, entry.key)
             if current is None and entry.gone:
                 if entry.key not in await archive_of(store).names(bucket, entry.key):
-                    found.pop(name, None)
+                    rows.pop(name, None)
             elif current is None or current.value != entry.value:
-                found.pop(name, None)
-    return tuple(sorted(found))
+                rows.pop(name, None)
+    return tuple(sorted(rows))

@@ -9,7 +9,7 @@ import structlog
 from crewlet import topics
 from crewlet.broker.blobs import MAX_BLOB_BYTES, STREAM, check_blob
 from crewlet.broker.jetstream.state_logs.requests import LogRequests, NotYet
-from crewlet.broker.jetstream.wire.api import WAIT_S, Api
+from crewlet.broker.jetstream.wire.api import CALL_TIMEOUT_S, Api
 from crewlet.broker.logs import LogRefused, LogSpec, StateLogs
 
 log = structlog.get_logger(__name__)
@@ -17,7 +17,7 @@ log = structlog.get_logger(__name__)
 LEAF_PIECE_BYTES: Final = 128 * 2**10
 """A leaf's link may be slow, and it also carries the renewals of the node's lease."""
 
-PUT_S: Final = 15.0
+PUT_TIMEOUT_S: Final = 15.0
 
 
 class JetStreamBlobs:
@@ -52,7 +52,9 @@ class JetStreamBlobs:
     async def put(self, id: str, data: bytes) -> None:
         check_blob(id, len(data))
         async with self._travelling:
-            await self._logs.append(STREAM, topics.blob(id), data, message_id=id, within_s=PUT_S)
+            await self._logs.append(
+                STREAM, topics.blob(id), data, message_id=id, within_s=PUT_TIMEOUT_S
+            )
 
     async def get(self, id: str) -> bytes | None:
         check_blob(id)
@@ -80,7 +82,9 @@ class JetStreamBlobs:
     async def _page(self, pattern: str, offset: int) -> tuple[list[str], int]:
         """Return a page of the stored subjects that match, and how many match in all."""
         request = {"subjects_filter": pattern, "offset": offset}
-        info = await self._requests.run("info", STREAM, partial(self._info, request), WAIT_S)
+        info = await self._requests.run(
+            "info", STREAM, partial(self._info, request), CALL_TIMEOUT_S
+        )
         return list(info["state"].get("subjects") or ()), info.get("total", 0)
 
     async def _info(self, request: dict[str, Any], left_s: float) -> dict[str, Any]:

@@ -20,10 +20,10 @@ from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
 from crewlet.broker.jetstream.streams import SECOND, Topology
 from crewlet.broker.jetstream.wire.api import (
+    CALL_TIMEOUT_S,
     MAILBOX_EXISTS,
     MAILBOX_MISSING,
     STREAM_MISSING,
-    WAIT_S,
     Api,
     ApiError,
     as_port_errors,
@@ -87,9 +87,9 @@ class Copies:
         return 0 if info is None else int(info["num_pending"])
 
     async def wait_until_copied(self, digest: str, position: int) -> None:
-        """Return when the copy has stored the message at `position` or does not want it.
-        Raises Unavailable if that takes longer than `WAIT_S`."""
-        deadline = time.monotonic() + WAIT_S
+        """Return when the copy has stored the message at `position` or does not want it. Raises
+        Unavailable if that takes longer than `CALL_TIMEOUT_S`."""
+        deadline = time.monotonic() + CALL_TIMEOUT_S
         waits = Backoff(*POLL_S).waits()
         with as_port_errors():
             while not await self._has(digest, position):

@@ -43,7 +43,7 @@ EVENT: Final = "Crewlet-Event"
 
 REASON_BYTES: Final = 2048
 EVENT_BYTES: Final = 4096
-STORE_S: Final = 5.0
+STORE_TIMEOUT_S: Final = 5.0
 
 _BREAKS: Final = re.compile(r"[\x00-\x1f\x7f]+")
 
@@ -62,7 +62,7 @@ class DeadLetters:
             topics.dead_letter(delivery.mailbox),
             delivery.body,
             headers=_headers(delivery, reason),
-            wait_s=STORE_S,
+            wait_s=STORE_TIMEOUT_S,
         )
 
     async def newest(self, limit: int) -> Sequence[DeadLetter]:

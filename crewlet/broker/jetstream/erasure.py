@@ -12,12 +12,12 @@ from typing import Final
 from actors.ports import Unavailable
 from crewlet.broker.jetstream.wire.api import Api, ApiError
 
-AT_ONCE: Final = 16
+MAX_CONCURRENT_DELETES: Final = 16
 """How many deletions run at once. More could delay the renewal of the node's lease."""
 
 
 async def erase_messages(api: Api, stream: str, positions: Sequence[int]) -> None:
-    for some in batched(positions, AT_ONCE, strict=False):
+    for some in batched(positions, MAX_CONCURRENT_DELETES, strict=False):
         await asyncio.gather(*(_erase(api, stream, position) for position in some))
 
 

@@ -13,7 +13,7 @@ from crewlet.broker.coordination.store import Bucket, Entry
 from crewlet.broker.erasing import Extent
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.header_reader import consumer_of
-from crewlet.broker.jetstream.packs.format import SLOTS
+from crewlet.broker.jetstream.packs.format import POSITIONS_PER_MESSAGE
 from crewlet.broker.jetstream.wire.api import (
     STREAM_MISSING,
     Api,
@@ -24,10 +24,10 @@ from crewlet.broker.jetstream.wire.api import (
 )
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
 
-FEW: Final = 64
+MAX_SINGLE_READS: Final = 64
 """Up to so many messages are read one by one, which costs less than a consumer."""
 
-PAGE: Final = 200
+PAGE_SIZE: Final = 200
 PAGE_BYTES: Final = 1024 * 1024
 SILENT_S: Final = 2.0
 
@@ -35,7 +35,7 @@ SILENT_S: Final = 2.0
 async def extent_of(api: Api, bucket: Bucket | None, known: Extent) -> tuple[Extent, bool]:
     """See `FollowsLogs`. Raises as `Api` does."""
     stream = names.EVENTS if bucket is None else names.bucket(names.log_of(bucket))
-    slots = SLOTS if bucket is None else 1  # the positions of one message
+    slots = POSITIONS_PER_MESSAGE if bucket is None else 1  # the positions of one message
     try:
         state = (await api.call(f"STREAM.INFO.{stream}"))["state"]
     except ApiError as error:
@@ -79,16 +79,16 @@ async def _messages_between(
             return
         yield [first]
         after = first.sequence
-        if may_consume and last - after > FEW:
+        if may_consume and last - after > MAX_SINGLE_READS:
             try:
-                async for page in _consumed(api, stream, pattern, after, last):
+                async for page in _read_by_consumer(api, stream, pattern, after, last):
                     yield page
                     after = page[-1].sequence
             except ApiError:  # the account may allow no further consumer
                 may_consume = False
 
 
-async def _consumed(
+async def _read_by_consumer(
     api: Api, stream: str, pattern: str, after: int, last: int
 ) -> AsyncIterator[list[StreamMessage]]:
     """Yield the next matches without a gap. It may end early. The server deletes an idle one."""
@@ -119,13 +119,13 @@ async def _page(api: Api, consumer: str, count: int) -> list[StreamMessage]:
         page.append(
             StreamMessage(message.subject, receipt.sequence, at, message.data, message.headers)
         )
-        if len(page) == PAGE:
+        if len(page) == PAGE_SIZE:
             done.set()
 
     connection = api.connection
     inbox = connection.new_inbox()
     subscriber = connection.add_subscriber(inbox, take)
-    request = msgspec.json.encode({"batch": PAGE, "max_bytes": PAGE_BYTES, "no_wait": True})
+    request = msgspec.json.encode({"batch": PAGE_SIZE, "max_bytes": PAGE_BYTES, "no_wait": True})
     try:
         connection.send(f"$JS.API.CONSUMER.MSG.NEXT.{consumer}", request, inbox)
         with contextlib.suppress(TimeoutError):

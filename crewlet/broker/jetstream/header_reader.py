@@ -12,14 +12,14 @@ from typing import Any, Final
 import msgspec
 
 from crewlet.broker.jetstream import receipts
-from crewlet.broker.jetstream.wire.api import WAIT_S, Api, ApiError, StreamMessage
+from crewlet.broker.jetstream.wire.api import CALL_TIMEOUT_S, Api, ApiError, StreamMessage
 from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
 
 SIZE: Final = "Nats-Msg-Size"
 """The header in which the server gives the size of the body that it has left out."""
 
-PAGE: Final = 1_000
+PAGE_SIZE: Final = 1_000
 
 UNUSED_NS: Final = 10 * 1_000_000_000
 """If a read is interrupted, the server deletes its idle consumer after this long."""
@@ -45,7 +45,7 @@ class HeaderReader:
             # Messages that are stored meanwhile must not keep the read going.
             while len(found) < info["num_pending"]:
                 found += (page := await self._page(stream, name))
-                if len(page) < PAGE:
+                if len(page) < PAGE_SIZE:
                     break
             with contextlib.suppress(ApiError):  # the consumer may be gone with its server
                 await self._api.call(f"CONSUMER.DELETE.{stream}.{name}")
@@ -56,7 +56,7 @@ class HeaderReader:
         arrived: asyncio.Queue[NatsMessage] = asyncio.Queue()
         inbox = connection.new_inbox()
         subscription = connection.add_subscriber(inbox, arrived.put_nowait)
-        request = msgspec.json.encode({"batch": PAGE, "no_wait": True})
+        request = msgspec.json.encode({"batch": PAGE_SIZE, "no_wait": True})
         try:
             connection.send(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", request, inbox)
             with connection.silences.watching(f"headers of {stream}"):
@@ -69,19 +69,19 @@ async def _collect(arrived: asyncio.Queue[NatsMessage], stream: str) -> list[Str
     """Return one page. Raises Unavailable if a part of it is missing."""
     page: list[StreamMessage] = []
     with contextlib.suppress(TimeoutError):
-        while len(page) < PAGE:
-            async with asyncio.timeout(WAIT_S):
+        while len(page) < PAGE_SIZE:
+            async with asyncio.timeout(CALL_TIMEOUT_S):
                 message = await arrived.get()
             if message.headers.get("Status") in ("404", "408"):  # no further message is stored
                 return page
             # A delivery's reply subject has its sequence numbers. `turn` is that of
             # the consumer, counted from 1, so a gap means that a message was lost.
             receipt = receipts.read(message.reply)
-            if receipt is None or (receipt.turn - 1) % PAGE != len(page):
+            if receipt is None or (receipt.turn - 1) % PAGE_SIZE != len(page):
                 break
             at = receipts.stored_at(message.reply)
             page.append(StreamMessage(message.subject, receipt.sequence, at, b"", message.headers))
-    if len(page) < PAGE:
+    if len(page) < PAGE_SIZE:
         raise NoAnswer(f"a read of {stream} was interrupted or not answered in time")
     return page
 

@@ -43,7 +43,7 @@ class DurablePublisher:
         needs_no_lookup = self._seats.covers(topic) or mailbox_of(topic) is None
         with self._api.connection.silences.watching_topic("publish", topic):
             if not (needs_no_lookup and self._topology.has(topic)):
-                within_s = await self._prepared(topic, within_s)
+                within_s = await self._prepare_publish(topic, within_s)
             answer = await self._store(topic, body, message_id, within_s)
         receipt = Receipt(position=answer["seq"], duplicate=answer.get("duplicate", False))
         if mailbox_of(topic) is not None:
@@ -83,7 +83,7 @@ class DurablePublisher:
             with suppress(NotLive, Unavailable):
                 self._broadcasts.send(topic, body)
 
-    async def _prepared(self, topic: str, within_s: float) -> float:
+    async def _prepare_publish(self, topic: str, within_s: float) -> float:
         """Create the topic's stream if it is missing, and return what is left of `within_s`.
 
         Raises NoMailbox for a seat's topic without a mailbox. `digests` has an entry for each one.

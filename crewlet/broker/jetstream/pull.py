@@ -41,11 +41,11 @@ The time is random, so that pulls do not all expire together. It is long because
 the cost of an idle mailbox, and such a server loses a pull only together with the connection.
 """
 
-TOGETHER_S: Final = 0.25
+EXPIRY_STEP_S: Final = 0.25
 """Pulls expire at multiples of this. A pull that expires alone costs client and server three times
 as much, because each wakes up for it."""
 
-SHARED_EXPIRY_S: Final = (0.8 * PULL_LIFETIME_S, PULL_LIFETIME_S - TOGETHER_S)
+SHARED_EXPIRY_S: Final = (0.8 * PULL_LIFETIME_S, PULL_LIFETIME_S - EXPIRY_STEP_S)
 """How long a pull waits at a shared server. There a pull outlives a client that died unnoticed, and
 a cluster may lose it while the connection stays up."""
 
@@ -54,7 +54,7 @@ BRIEF_EXPIRY_S: Final = (0.5, 0.75)
 recorded the delivery. If the reader unsubscribes in between, the message stays in flight for the
 ack window. So a reader that stops lets its pull run out."""
 
-MOST_BRIEF: Final = 250
+MAX_BRIEF_PULLS: Final = 250
 """The most attachments with which a client uses brief pulls: each costs a request every second."""
 
 GRACE_S: Final = 6.0
@@ -63,9 +63,9 @@ GRACE_S: Final = 6.0
 MOST_BYTES: Final = BACKLOG_BYTES
 """Most bytes of one pull: a batch of 100 of the largest messages would be 800 MiB."""
 
-BARRIER_S: Final = 3.0
+BARRIER_TIMEOUT_S: Final = 3.0
 
-LATE_S: Final = 1.0
+LATE_MESSAGE_S: Final = 1.0
 """How long after the final status of its pull a message may arrive. A replicated consumer sends a
 message once a majority has recorded it, and the status overtakes it (measured)."""
 
@@ -73,7 +73,7 @@ YOUNG_S: Final = 2.3
 """A server that accepts leaves delivers to a pull during its first 2 s even without a subscriber
 (nats-server 2.15.1, measured). The rest is for the request's travel time."""
 
-PAUSE_S: Final = (0.05, 0.15)
+REFUSED_PAUSE_S: Final = (0.05, 0.15)
 """The bounds of the random pause after a refused pull."""
 
 ID_HEADER: Final = "Nats-Msg-Id"
@@ -322,7 +322,7 @@ class Pull:
             log.warning("broker_pull_refused", mailbox=str(self._mailbox), reason=reason)
         if reason == "deleted" or (reason.startswith("503") and await self._recovery.gone(self)):
             raise NoMailbox(f"the mailbox {self._mailbox} is not there any more")
-        await self._wait(min(random.uniform(*PAUSE_S), left_s))  # noqa: S311
+        await self._wait(min(random.uniform(*REFUSED_PAUSE_S), left_s))  # noqa: S311
 
     async def _pull_in_budget(self, left_s: float) -> str:
         """Pull for as many bytes as the connection's other pulls leave room for.
@@ -368,7 +368,7 @@ class Pull:
             self._subscriber = self._connection.add_subscriber(f"{self._inbox}.*", self._deliver)
         self._number += 1
         self._wanted = self._most
-        brief = self._runs_out and self._budget.pulls <= MOST_BRIEF
+        brief = self._runs_out and self._budget.pulls <= MAX_BRIEF_PULLS
         least_s, most_s = BRIEF_EXPIRY_S if brief else self._expiry_s
         # Mailboxes that were attached together would keep expiring together, so the first pull that
         # waits gets any expiry from 0 on. In a crowded budget, that is the second pull.
@@ -383,7 +383,9 @@ class Pull:
             self._connection.flush()
         self._young_until = 0.0
         if self._leaves or brief:
-            self._young_until = time.monotonic() + (expiry_s + 2 * LATE_S if brief else YOUNG_S)
+            self._young_until = time.monotonic() + (
+                expiry_s + 2 * LATE_MESSAGE_S if brief else YOUNG_S
+            )
             self._over_there.clear()
         reason = await self._wait(expiry_s + GRACE_S)
         if reason in ("", "lost"):
@@ -429,7 +431,7 @@ class Pull:
         if subscriber is None:
             return
         try:
-            complete = await self._connection.unsubscribe(subscriber, BARRIER_S)
+            complete = await self._connection.unsubscribe(subscriber, BARRIER_TIMEOUT_S)
         except NotLive, Unavailable:
             self._connection.drop(subscriber)
             complete = False
@@ -474,15 +476,17 @@ class Pull:
         number = self._number
         reason = _reason(message)
         left = message.headers.get(_LEFT, "0" if reason == _COMPLETED else "")
-        # How many messages the server has delivered that have not arrived yet (see LATE_S).
+        # How many messages the server has delivered that have not arrived yet (see LATE_MESSAGE_S).
         late = self._most - int(left) - len(self._arrived) if left.isdigit() else 0
         if late <= 0:
-            self._over(number, reason)
+            self._note_ended_by_server(number, reason)
             return
         self._wanted = len(self._arrived) + late
-        asyncio.get_running_loop().call_later(LATE_S, self._over, number, reason)
+        asyncio.get_running_loop().call_later(
+            LATE_MESSAGE_S, self._note_ended_by_server, number, reason
+        )
 
-    def _over(self, number: int, reason: str) -> None:
+    def _note_ended_by_server(self, number: int, reason: str) -> None:
         """Note that the server has ended the pull `number`, unless a later pull has begun."""
         if number == self._number:
             self._over_there.set()
@@ -490,8 +494,8 @@ class Pull:
 
 
 def _rounded_up(expiry_s: float) -> float:
-    """Round an expiry up to the next multiple of `TOGETHER_S` on the clock."""
-    return expiry_s - (time.monotonic() + expiry_s) % TOGETHER_S + TOGETHER_S
+    """Round an expiry up to the next multiple of `EXPIRY_STEP_S` on the clock."""
+    return expiry_s - (time.monotonic() + expiry_s) % EXPIRY_STEP_S + EXPIRY_STEP_S
 
 
 def _delivery(mailbox: Mailbox, message: NatsMessage) -> Delivery:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 BACKLOG_BYTES: Final = 36 * 1024 * 1024
-SLOTS: Final = 3
+MAX_BACKLOG_PULLS: Final = 3
 """How many pulls may expect a backlog at once. Each one's share fits the largest message."""
 
 IDLE_BYTES: Final = 12 * 1024 * 1024
@@ -36,11 +36,11 @@ class PullBudget:
     @property
     def crowded(self) -> bool:
         """Whether there are more pulls than slots."""
-        return self.pulls > SLOTS
+        return self.pulls > MAX_BACKLOG_PULLS
 
     @property
     def backlog_bytes(self) -> int:
-        return BACKLOG_BYTES // SLOTS  # also for a single pull, which others may join
+        return BACKLOG_BYTES // MAX_BACKLOG_PULLS  # also for a single pull, which others may join
 
     @property
     def idle_bytes(self) -> int:
@@ -49,7 +49,7 @@ class PullBudget:
     @property
     def _has_room(self) -> bool:
         """Whether a slot is free. One always exists, because early pulls may wait for minutes."""
-        return len(self._holders) < max(1, SLOTS - self.early)
+        return len(self._holders) < max(1, MAX_BACKLOG_PULLS - self.early)
 
     def enter(self, admit: Admit) -> bool:
         """Take a slot. If none is free, returns False and calls `admit` once it has one."""

@@ -11,7 +11,7 @@ from actors.ports import Unavailable
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.backups.snapshots import OURS
 from crewlet.broker.jetstream.streams import SECOND
-from crewlet.broker.jetstream.wire.api import WAIT_S, Api, ApiError
+from crewlet.broker.jetstream.wire.api import CALL_TIMEOUT_S, Api, ApiError
 from crewlet.broker.replication import Replica, Replication, peer_id
 
 POLL_S: Final = 0.05
@@ -76,7 +76,7 @@ async def wait_until_applied(api: Api, stream: str, replicas: int) -> None:
         "inactive_threshold": UNUSED_S * SECOND,
     }
     await api.call(f"CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
-    deadline = time.monotonic() + WAIT_S
+    deadline = time.monotonic() + CALL_TIMEOUT_S
     while True:
         try:
             check_replicas(await api.call(f"CONSUMER.INFO.{stream}.{name}"), replicas)

@@ -11,10 +11,10 @@ from crewlet.broker.jetstream.wire.subscription import NatsMessage, Subscriber, 
 from crewlet.broker.port import Answer
 from crewlet.broker.request_server import ReplyCollector, RequestServer
 
-SERVE_S: Final = 5.0
+SUBSCRIBE_TIMEOUT_S: Final = 5.0
 """How long `serve` waits for the server to confirm the subscription."""
 
-CUT_S: Final = 0.5
+CANCEL_WAIT_S: Final = 0.5
 """How long a stopping client waits for the replies that it has cancelled."""
 
 ROOT: Final = "_ASK"
@@ -34,7 +34,7 @@ class RequestReply:
         served = ServedSubject(self, RequestServer(subject, answer))
         served.subscriber = self._connection.add_subscriber(_wire_subject(subject), served.heard)
         try:
-            if not await self._connection.confirm(SERVE_S):
+            if not await self._connection.confirm(SUBSCRIBE_TIMEOUT_S):
                 raise Unavailable("the broker did not take the subscription; try again")
         except BaseException:
             self._connection.drop(served.subscriber)
@@ -75,12 +75,12 @@ class RequestReply:
         return answers.came
 
     async def end(self) -> None:
-        """Cancel the replies under way, within `CUT_S`. Called when the client stops."""
+        """Cancel the replies under way, within `CANCEL_WAIT_S`. Called when the client stops."""
         served = self._served
         self._served = set()
         closing = [asyncio.create_task(one.end()) for one in served]
         if closing:
-            await asyncio.wait(closing, timeout=CUT_S)
+            await asyncio.wait(closing, timeout=CANCEL_WAIT_S)
 
     def reply(self, inbox: str, answer: bytes) -> None:
         """Send a reply, or raise if disconnected: after a reconnect it would come too late."""

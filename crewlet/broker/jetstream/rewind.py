@@ -21,7 +21,7 @@ from crewlet.broker.coordination.store import OWNERSHIP
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.pull import ID_HEADER
-from crewlet.broker.jetstream.wire.api import STREAM_MISSING, WAIT_S, Api, ApiError
+from crewlet.broker.jetstream.wire.api import CALL_TIMEOUT_S, STREAM_MISSING, Api, ApiError
 from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
 from crewlet.errors import StoreUnavailable
@@ -35,13 +35,13 @@ PROBE: Final = f"{SUBJECTS}probe"
 The subject lies outside the key-value buckets that share the stream, so no watch sees the write.
 """
 
-ASK_S: Final = 1.0
+REQUEST_TIMEOUT_S: Final = 1.0
 """Deadline of one request of a check. A request that is lost in an election is repeated soon."""
 
-AGAIN_S: Final = (0.02, 0.1)
+RETRY_S: Final = (0.02, 0.1)
 """The bounds of the random pause before a check is repeated."""
 
-REFUSED_S: Final = 5.0
+ERROR_PAUSE_S: Final = 5.0
 """The additional pause after an unexpected error, which a quick retry is unlikely to clear."""
 
 log = structlog.get_logger(__name__)
@@ -73,21 +73,21 @@ async def is_lost(api: Api, seen: KnownMessages) -> bool:
     """Whether the stream has lost what was `seen`. Raises Unavailable, NotLive or ApiError."""
     seen = copy.copy(seen)  # deliveries and late replies change the original during the awaits
     try:
-        info = await api.call(f"STREAM.INFO.{STREAM}", wait_s=ASK_S)
+        info = await api.call(f"STREAM.INFO.{STREAM}", wait_s=REQUEST_TIMEOUT_S)
     except ApiError as error:
         if error.code == STREAM_MISSING:
             return True
         raise
     if info["state"]["last_seq"] < seen.last:
         # A deposed leader may report an old end too, but it cannot acknowledge a write.
-        probe = await api.ask(PROBE, b"", headers={TTL: "60"}, wait_s=ASK_S)
+        probe = await api.ask(PROBE, b"", headers={TTL: "60"}, wait_s=REQUEST_TIMEOUT_S)
         if probe["seq"] <= seen.last:
             return True
     # The stream is long enough, but other nodes may have filled it again since a rewind. So check
     # that the sequences still belong to the same messages.
     if seen.written > seen.delivered:
-        found = await api.message(STREAM, {"seq": seen.written}, ASK_S)
-        if found is not None and found.headers.get(ID_HEADER, "") != seen.write_id:
+        stored = await api.message(STREAM, {"seq": seen.written}, REQUEST_TIMEOUT_S)
+        if stored is not None and stored.headers.get(ID_HEADER, "") != seen.write_id:
             return True
     if not seen.delivered:
         return False
@@ -96,12 +96,14 @@ async def is_lost(api: Api, seen: KnownMessages) -> bool:
 
 async def _is_reused(api: Api, sequence: int, at: datetime) -> bool:
     """Whether the sequence was given to a later message than the one stored `at`."""
-    if (found := await api.message(STREAM, {"seq": sequence}, ASK_S)) is not None:
-        return found.at != at
+    if (stored := await api.message(STREAM, {"seq": sequence}, REQUEST_TIMEOUT_S)) is not None:
+        return stored.at != at
     # A missing message proves nothing, because later writes to a key remove its old values. But
     # without a rewind, every message that was stored later has a higher sequence.
     after = (at + timedelta(microseconds=1)).isoformat()
-    next_in_time = await api.message(STREAM, {"start_time": after, "next_by_subj": ">"}, ASK_S)
+    next_in_time = await api.message(
+        STREAM, {"start_time": after, "next_by_subj": ">"}, REQUEST_TIMEOUT_S
+    )
     if next_in_time is None:  # nothing was stored later, so nothing can have taken the sequence
         return False
     return next_in_time.sequence <= sequence
@@ -182,7 +184,7 @@ class RewindDetector:
                 if await self._try():
                     break
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(random.uniform(*AGAIN_S)):  # noqa: S311
+                    async with asyncio.timeout(random.uniform(*RETRY_S)):  # noqa: S311
                         await self._up.wait()
         self._checking = None
 
@@ -210,7 +212,7 @@ class RewindDetector:
             raise
         except Exception as error:  # such as a restored stream with another configuration
             log.error("broker_check_failed", error=repr(error))
-            await asyncio.sleep(REFUSED_S)
+            await asyncio.sleep(ERROR_PAUSE_S)
             return False
         return doubts_before == self._doubts
 
@@ -244,7 +246,7 @@ class CheckedApi(Api):
         body: bytes,
         *,
         headers: Mapping[str, str] | None = None,
-        wait_s: float = WAIT_S,
+        wait_s: float = CALL_TIMEOUT_S,
     ) -> dict[str, Any]:
         seen = self.seen
         last_seen = self.seen.last

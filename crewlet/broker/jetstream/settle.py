@@ -18,12 +18,12 @@ from crewlet.broker.jetstream.receipts import HAND_BACK
 from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.jetstream.wire.connection import NatsConnection
 
-CONFIRM_S: Final = 5.0
+CONFIRM_TIMEOUT_S: Final = 5.0
 
-SAID: Final = 64
+MAX_REMEMBERED_ACKS: Final = 64
 """How many acks are remembered for each mailbox: more than are ever on their way to the server."""
 
-BACK: Final = 1024
+MAX_REMEMBERED_REQUEUES: Final = 1024
 """How many requeued messages are remembered for each mailbox, each until it is redelivered.
 
 The server has its list of requeued messages only in memory, and loses it when it is killed.
@@ -51,12 +51,12 @@ class Settler:
             case Done() | Retry():
                 self.say([(delivery, verdict)])
             case Requeue():
-                await self._confirmed(delivery, HAND_BACK)
+                await self._send_and_confirm(delivery, HAND_BACK)
                 reached("mid_defer")
             case Dead(reason=reason):
                 await self._dead_letters.store(delivery, reason)
                 reached("after_dlq_before_term")
-                await self._confirmed(delivery, _TERM)
+                await self._send_and_confirm(delivery, _TERM)
             case _:
                 assert_never(verdict)
 
@@ -66,10 +66,10 @@ class Settler:
             [(delivery.receipt, _payload_of(verdict)) for delivery, verdict in verdicts]
         )
 
-    async def _confirmed(self, delivery: Delivery, payload: bytes) -> None:
+    async def _send_and_confirm(self, delivery: Delivery, payload: bytes) -> None:
         """Send a verdict and wait for the reply. Otherwise the next fetch could overtake a nak."""
         with self._connection.silences.watching(delivery.receipt):
-            await self._connection.request(delivery.receipt, payload, wait_s=CONFIRM_S)
+            await self._connection.request(delivery.receipt, payload, wait_s=CONFIRM_TIMEOUT_S)
 
 
 def _payload_of(verdict: Verdict) -> bytes:
@@ -103,7 +103,7 @@ class DeliveryLog:
     def __init__(self) -> None:
         self._in_flight: set[int] = set()
         self._retry_at: dict[int, float] = {}
-        self._done: deque[int] = deque(maxlen=SAID)
+        self._done: deque[int] = deque(maxlen=MAX_REMEMBERED_ACKS)
         self._requeued: dict[int, None] = {}
         self.connection = 0
 
@@ -131,7 +131,7 @@ class DeliveryLog:
             self._retry_at[position] = time.monotonic() + verdict.delay_s
         elif isinstance(verdict, Requeue):
             self._requeued[position] = None
-            if len(self._requeued) > BACK:
+            if len(self._requeued) > MAX_REMEMBERED_REQUEUES:
                 self._requeued.pop(next(iter(self._requeued)))
 
     def has(self, position: int) -> bool:

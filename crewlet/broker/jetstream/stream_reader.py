@@ -19,8 +19,8 @@ from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.pull import ID_HEADER, MOST_BYTES
 from crewlet.broker.jetstream.streams import MAX_DELIVER
 from crewlet.broker.jetstream.wire.api import (
+    CALL_TIMEOUT_S,
     STREAM_MISSING,
-    WAIT_S,
     Api,
     ApiError,
     StreamMessage,
@@ -31,10 +31,10 @@ from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage, status
 from crewlet.broker.port import Waiting
 
-MOST: Final = 10_000
+MAX_MESSAGES_PER_REPLY: Final = 10_000
 """Most messages of one reply, which is held in memory."""
 
-PAGE: Final = 500
+PAGE_SIZE: Final = 500
 
 PAGE_BYTES: Final = 16 * 1024 * 1024
 
@@ -54,14 +54,16 @@ class History:
         self._api = api
 
     async def last(self, stream: str, pattern: str, most: int) -> Sequence[StreamMessage]:
-        """The newest `most` (MOST at the most) messages that match, oldest first."""
-        most = min(most, MOST)
+        """The newest `most` matching messages, oldest first, up to MAX_MESSAGES_PER_REPLY."""
+        most = min(most, MAX_MESSAGES_PER_REPLY)
         end = await self.end(stream, pattern)
         if end is None or most <= 0:
             return []
         start = await self._start(stream, pattern, most, end)
         found: deque[StreamMessage] = deque(maxlen=most)
-        async for page in self._pages(stream, pattern, start, end, min(PAGE, most), PAGE_BYTES):
+        async for page in self._pages(
+            stream, pattern, start, end, min(PAGE_SIZE, most), PAGE_BYTES
+        ):
             found += page
         return list(found)
 
@@ -72,7 +74,7 @@ class History:
         end = await self.end(stream, pattern)
         if end is None:
             return
-        async for page in self._pages(stream, pattern, at, end, PAGE, PAGE_BYTES // 4):
+        async for page in self._pages(stream, pattern, at, end, PAGE_SIZE, PAGE_BYTES // 4):
             yield page
 
     async def start_of_last(self, stream: str, pattern: str, most: int) -> int:
@@ -136,7 +138,7 @@ class History:
         pattern: str,
         start: int | datetime,
         most: int,
-        wait_s: float = WAIT_S,
+        wait_s: float = CALL_TIMEOUT_S,
         max_bytes: int = PAGE_BYTES,
     ) -> tuple[list[StreamMessage], int]:
         """Return up to `most` matching messages from `start` on, and how many match after them.
@@ -155,7 +157,7 @@ class History:
         def deliver(message: NatsMessage) -> None:
             headers = message.headers
             if "Nats-Sequence" not in headers:
-                end(_left(status(message), headers))
+                end(_matches_left(status(message), headers))
             elif int(headers.get("Nats-Last-Sequence", 0)) != (page[-1].sequence if page else 0):
                 end(-1)  # a message of the page was dropped between two servers
             elif not done.done():
@@ -183,7 +185,7 @@ def _first_match(pattern: str, start: int | datetime) -> dict[str, Any]:
     return {"seq" if isinstance(start, int) else "start_time": start, "next_by_subj": pattern}
 
 
-def _left(code: str, headers: Mapping[str, str]) -> int:
+def _matches_left(code: str, headers: Mapping[str, str]) -> int:
     """The number of matches beyond the page; -1 if the status is an error."""
     if code == _END:
         return int(headers.get("Nats-Num-Pending", "0"))

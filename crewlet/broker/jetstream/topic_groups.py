@@ -11,7 +11,7 @@ from crewlet.broker.jetstream.wire.api import Api, ApiError
 
 CREATED: Final = f"$JS.EVENT.ADVISORY.CONSUMER.CREATED.{names.NOTIFICATIONS}.*"
 
-KEPT_S: Final = 1.0
+CACHE_S: Final = 1.0
 """An answer is used until the server reports a new consumer, and at most this long, because such a
 report can be lost."""
 
@@ -35,19 +35,19 @@ class TopicGroups:
     async def is_only(self, mailbox: Mailbox) -> bool:
         """Whether the mailbox is the only consumer of its stream. False if the server does not
         say."""
-        if (known := self._known(mailbox)) is None:
+        if (cached := self._cached_answer(mailbox)) is None:
             async with self._asking:
-                if (known := self._known(mailbox)) is None:
+                if (cached := self._cached_answer(mailbox)) is None:
                     return await self._ask(mailbox)
-        return known
+        return cached
 
-    def _known(self, mailbox: Mailbox) -> bool | None:
+    def _cached_answer(self, mailbox: Mailbox) -> bool | None:
         is_only, until = self._answers.get(mailbox, (False, 0.0))
         return is_only if time.monotonic() < until else None
 
     async def _ask(self, mailbox: Mailbox) -> bool:
         answers = self._answers
-        until = time.monotonic() + KEPT_S
+        until = time.monotonic() + CACHE_S
         stream = names.stream_for(mailbox)
         try:
             found = await self._api.call(f"CONSUMER.NAMES.{stream}")

@@ -34,12 +34,12 @@ SILENCE_S: Final = 5.0
 HEARTBEAT: Final = "100"
 """The status code of a heartbeat message."""
 
-BEGIN_S: Final = 5.0
-CLOSE_S: Final = 1.0
-AGAIN_S: Final = (0.05, 0.3)
+BEGIN_TIMEOUT_S: Final = 5.0
+CLOSE_TIMEOUT_S: Final = 1.0
+RETRY_S: Final = (0.05, 0.3)
 """The range of the random pause before another attempt to create the consumer."""
 
-UNHEARD_S: Final = 30
+CONSUMER_INACTIVE_S: Final = 30
 """The server deletes a consumer that has had no subscriber for this long."""
 
 Log = Callable[[Bucket], Awaitable[tuple[str, str]]]
@@ -62,21 +62,21 @@ class _WatchConsumer:
 
 
 class JetStreamWatch:
-    """Calls the listener `heard` with each value and each change of the keys under `prefix`.
+    """Calls the listener `listener` with each value and each change of the keys under `prefix`.
 
     Implements crewlet.broker.coordination.store.Watch.
     """
 
-    def __init__(self, api: Api, log_of: Log, bucket: Bucket, prefix: str, heard: Heard) -> None:
+    def __init__(self, api: Api, log_of: Log, bucket: Bucket, prefix: str, listener: Heard) -> None:
         self._connection = api.connection
         self._api = api
         self._log_of = log_of
         self._bucket = bucket
         self._prefix = prefix
-        self._heard = heard
+        self._listener = listener
         self._head = len(names.keys_of(bucket, ""))  # the length of a subject before its key
         self._open = True
-        self._made = ""  # when the bucket's stream was created
+        self._stream_created_at = ""  # when the bucket's stream was created
         self._reported = ReportedRevisions()
         self._pass: _WatchConsumer | None = None
         self._left: list[_WatchConsumer] = []  # replaced consumers that are not deleted yet
@@ -92,21 +92,21 @@ class JetStreamWatch:
             self._connection.check_live()
         except NotLive as error:
             raise StoreUnavailable("this client of the store was stopped") from error
-        self._connection.on_up.append(self._again)
-        self._again()
+        self._connection.on_up.append(self._replace_consumer)
+        self._replace_consumer()
         try:
-            async with asyncio.timeout(BEGIN_S):
+            async with asyncio.timeout(BEGIN_TIMEOUT_S):
                 await self._caught_up.wait()
         except TimeoutError:
             await self.close()
             raise StoreUnavailable(
-                f"{self._bucket.name} could not be watched within {BEGIN_S:.0f} s: "
+                f"{self._bucket.name} could not be watched within {BEGIN_TIMEOUT_S:.0f} s: "
                 f"{self._trouble or 'not everything was heard'}"
             ) from None
         except BaseException:
             await self.close()
             raise
-        self._look()
+        self._check_heartbeats()
 
     async def close(self) -> None:
         if not self._open:
@@ -114,7 +114,7 @@ class JetStreamWatch:
         self._open = False
         self._leave()
         with contextlib.suppress(ValueError):
-            self._connection.on_up.remove(self._again)
+            self._connection.on_up.remove(self._replace_consumer)
         if self._timer is not None:
             self._timer.cancel()
         await cancel_and_wait(self._task)
@@ -122,12 +122,12 @@ class JetStreamWatch:
             with contextlib.suppress(
                 ApiError, NotLive, StoreUnavailable, Unavailable, TimeoutError
             ):
-                async with asyncio.timeout(CLOSE_S):
+                async with asyncio.timeout(CLOSE_TIMEOUT_S):
                     await self._clear()
 
     # -- consumers -------------------------------------------------------------------------
 
-    def _again(self) -> None:
+    def _replace_consumer(self) -> None:
         """Replace the consumer, which may have missed something."""
         if not self._open:
             return
@@ -160,13 +160,13 @@ class JetStreamWatch:
                     bucket=self._bucket.name,
                     error=str(error),
                 )
-                await asyncio.sleep(random.uniform(*AGAIN_S))  # noqa: S311
+                await asyncio.sleep(random.uniform(*RETRY_S))  # noqa: S311
 
     async def _make(self) -> None:
         """Create one consumer, and note how many initial values it will deliver."""
         stream, created_at = await self._log_of(self._bucket)
-        if created_at != self._made:
-            self._made = created_at
+        if created_at != self._stream_created_at:
+            self._stream_created_at = created_at
             self._all_gone()
         one = self._pass = _WatchConsumer(stream)
         inbox = self._connection.new_inbox()
@@ -194,18 +194,20 @@ class JetStreamWatch:
         while self._left:
             one = self._left[-1]
             with contextlib.suppress(ApiError, Unavailable):  # it is gone with its server
-                await self._api.call(f"CONSUMER.DELETE.{one.stream}.{one.name}", wait_s=CLOSE_S)
+                await self._api.call(
+                    f"CONSUMER.DELETE.{one.stream}.{one.name}", wait_s=CLOSE_TIMEOUT_S
+                )
             self._left.remove(one)
 
-    def _look(self) -> None:
+    def _check_heartbeats(self) -> None:
         """Replace the consumer if its heartbeats have stopped."""
         loop = asyncio.get_running_loop()
         if self._pass is not None and loop.time() - self._last_s > SILENCE_S:
             if not self._live():
                 return
             log.info("store_watch_silent", bucket=self._bucket.name)  # as when its server restarts
-            self._again()
-        self._timer = loop.call_later(HEARTBEAT_S, self._look)
+            self._replace_consumer()
+        self._timer = loop.call_later(HEARTBEAT_S, self._check_heartbeats)
 
     def _live(self) -> bool:
         """Whether the watch is open. It closes when the client stops."""
@@ -227,11 +229,11 @@ class JetStreamWatch:
             self._heartbeat(one, message)
         elif receipt.turn != one.seen + 1:  # `turn` is the delivery's number
             log.info("store_watch_gap", bucket=self._bucket.name)
-            self._again()
+            self._replace_consumer()
         else:
             one.seen = receipt.turn
             self._api.on_delivery(one.stream, receipt.sequence, message.reply)
-            self._hear(one, message, receipt.sequence)
+            self._on_delivery(one, message, receipt.sequence)
             self._check_caught_up(one)
 
     def _heartbeat(self, one: _WatchConsumer, message: NatsMessage) -> None:
@@ -239,7 +241,7 @@ class JetStreamWatch:
         last = message.headers.get("Nats-Last-Consumer", "0")
         if status(message) != HEARTBEAT or last != str(one.seen):
             log.info("store_watch_gap", bucket=self._bucket.name)
-            self._again()
+            self._replace_consumer()
         elif one.present is not None:
             self._tell_all(one)
 
@@ -252,7 +254,7 @@ class JetStreamWatch:
         held = one.held
         one.held = None
         for entry in held or ():
-            self._tell(entry)
+            self._notify_listener(entry)
         self._caught_up.set()
 
     def _all_gone(self) -> None:
@@ -262,7 +264,7 @@ class JetStreamWatch:
         for key, revision in reported.items():
             self._say(Entry(key, b"", revision, gone=True))
 
-    def _hear(self, one: _WatchConsumer, message: NatsMessage, revision: int) -> None:
+    def _on_delivery(self, one: _WatchConsumer, message: NatsMessage, revision: int) -> None:
         """Turn a delivery into an entry. Hold it back while the initial values are incomplete."""
         key = message.subject[self._head :]
         if not key.startswith(self._prefix):
@@ -270,11 +272,11 @@ class JetStreamWatch:
         gone = names.is_marker(message.headers)
         entry = Entry(key, b"" if gone else message.data, revision, gone)
         if one.held is None:
-            self._tell(entry)
+            self._notify_listener(entry)
         else:
             one.held.append(entry)
 
-    def _tell(self, entry: Entry) -> None:
+    def _notify_listener(self, entry: Entry) -> None:
         """Pass an entry to the listener, unless it would tell the listener nothing new."""
         if not self._open or self._reported.is_outdated(entry):
             return  # closed by its listener, or an old value from a replica that lags
@@ -285,7 +287,7 @@ class JetStreamWatch:
 
     def _say(self, entry: Entry) -> None:
         try:
-            self._heard(entry)
+            self._listener(entry)
         except Exception:
             log.exception("store_watch_listener_failed", key=entry.key)
 
@@ -300,7 +302,7 @@ def _consumer(name: str, pattern: str, inbox: str) -> dict[str, Any]:
         "filter_subject": pattern,
         "replay_policy": "instant",
         "idle_heartbeat": int(HEARTBEAT_S * SECOND),
-        "inactive_threshold": UNHEARD_S * SECOND,
+        "inactive_threshold": CONSUMER_INACTIVE_S * SECOND,
         "mem_storage": True,
         "num_replicas": 1,
     }

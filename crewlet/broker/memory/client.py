@@ -29,7 +29,7 @@ from crewlet.broker.jetstream.stream_reader import PEEK_LIMIT
 from crewlet.broker.memory.attachment import MemoryAttachment
 from crewlet.broker.memory.blobs import MemoryBlobs
 from crewlet.broker.memory.broadcast import MemorySubscription
-from crewlet.broker.memory.log import HISTORY
+from crewlet.broker.memory.log import MAX_RETAINED
 from crewlet.broker.memory.requests import MemoryServed
 from crewlet.broker.memory.seat_log import MemorySeatLog
 from crewlet.broker.memory.server import MemoryServer
@@ -132,16 +132,16 @@ class MemoryClient:
             deliveries = await self._leased.fetch(attachment, most, wait_s)
             self._check_live()
             return deliveries
-        mine = _mine(attachment)
-        with mine.fetching(most) as waiter:
+        attached = _own_attachment(attachment)
+        with attached.fetching(most) as waiter:
             await self._reach()
-            sent = await mine.pull(waiter, wait_s)
-            if mine.abandoned:
+            sent = await attached.pull(waiter, wait_s)
+            if attached.abandoned:
                 self._check_live()
                 return []
             if self._broker.down and not sent:
                 raise Unavailable("the broker did not answer within the wait")
-            self._in_flight.setdefault(mine.mailbox, set()).update(one.position for one in sent)
+            self._in_flight.setdefault(attached.mailbox, set()).update(one.position for one in sent)
             return sent
 
     def unheard(self, mailbox: Mailbox, positions: Iterable[int]) -> None:
@@ -151,7 +151,9 @@ class MemoryClient:
     async def recall(self, attachment: Attachment) -> None:
         """End the outstanding fetch with its messages. Works while the broker is down."""
         self._check_live()
-        (attachment if isinstance(attachment, LeasedAttachment) else _mine(attachment)).recall()
+        (
+            attachment if isinstance(attachment, LeasedAttachment) else _own_attachment(attachment)
+        ).recall()
 
     async def begin(self, deliveries: Sequence[Delivery]) -> None:
         """Record that a turn starts with these deliveries of a leased mailbox."""
@@ -182,21 +184,21 @@ class MemoryClient:
         if isinstance(attachment, LeasedAttachment):
             await self._leased.release(attachment)
             return
-        mine = _mine(attachment)
-        mine.release()
-        self._attachments.pop(id(mine), None)
+        attached = _own_attachment(attachment)
+        attached.release()
+        self._attachments.pop(id(attached), None)
 
     async def abandon(self, attachment: Attachment) -> None:
         """Stop fetching and write nothing about the delivered messages. Idempotent."""
         if isinstance(attachment, LeasedAttachment):
             self._leased.abandon(attachment)
             return
-        mine = _mine(attachment)
-        mine.abandon()
-        self._attachments.pop(id(mine), None)
-        if not self._attached(mine.mailbox):  # unless this client has attached again
-            self._in_flight.pop(mine.mailbox, None)
-            self._incarnations[mine.mailbox] = self._incarnations.get(mine.mailbox, 0) + 1
+        attached = _own_attachment(attachment)
+        attached.abandon()
+        self._attachments.pop(id(attached), None)
+        if not self._attached(attached.mailbox):  # unless this client has attached again
+            self._in_flight.pop(attached.mailbox, None)
+            self._incarnations[attached.mailbox] = self._incarnations.get(attached.mailbox, 0) + 1
 
     async def reclaim(
         self, mailbox: Mailbox, keep: Container[int] = (), only: Collection[int] | None = None
@@ -247,7 +249,9 @@ class MemoryClient:
     ) -> Receipt:
         """Store a message, once for each id within the duplicate window."""
         await self._reach()
-        box = None if (own := mailbox_of(topic)) is None else self._broker.find(own)
+        box = (
+            None if (seat_mailbox := mailbox_of(topic)) is None else self._broker.find(seat_mailbox)
+        )
         previous = 0 if box is None else box.last_position
         receipt = self._broker.publish(topic, bytes(body), message_id)
         if box is not None and not receipt.duplicate:
@@ -304,7 +308,7 @@ class MemoryClient:
     async def retained(self, pattern: str, since: datetime) -> AsyncIterator[Sequence[bytes]]:
         """All retained messages of the pattern: this broker has no wall clock to compare with."""
         await self._reach()
-        bodies = [body for _, body in self._broker.recent(pattern, HISTORY)]
+        bodies = [body for _, body in self._broker.recent(pattern, MAX_RETAINED)]
         for start in range(0, len(bodies), 500):
             yield bodies[start : start + 500]
 
@@ -405,7 +409,7 @@ class MemoryClient:
             raise NotLive(f"the client of {self.node_id} is not started, or was stopped")
 
 
-def _mine(attachment: Attachment) -> MemoryAttachment:
+def _own_attachment(attachment: Attachment) -> MemoryAttachment:
     if not isinstance(attachment, MemoryAttachment):
         raise TypeError(f"{attachment!r} was attached by another broker")
     return attachment

@@ -14,7 +14,7 @@ DEAD_DEDUPE_S: Final = 3600.0
 """The same for dead letters. If deleting the original fails, it is declared dead again when its ack
 window of 30 minutes has ended."""
 
-HISTORY: Final = 10_000
+MAX_RETAINED: Final = 10_000
 """Most retained messages of a namespace. The newest are kept."""
 
 AGE_S: Final = {
@@ -45,7 +45,7 @@ class Namespace:
     dedupe_s: float = DEDUPE_S
     _last: int = 0
     _seen: dict[str, tuple[int, float]] = field(default_factory=dict)
-    _retained: deque[RetainedMessage] = field(default_factory=lambda: deque(maxlen=HISTORY))
+    _retained: deque[RetainedMessage] = field(default_factory=lambda: deque(maxlen=MAX_RETAINED))
 
     def known(self, message_id: str, now: float) -> int | None:
         """Position of the message that was published under this id within the window, or None."""
@@ -73,7 +73,7 @@ class Namespace:
 
     def erase(self, positions: Set[int]) -> None:
         kept = (one for one in self._retained if one.position not in positions)
-        self._retained = deque(kept, maxlen=HISTORY)
+        self._retained = deque(kept, maxlen=MAX_RETAINED)
 
     def retained(self, now: float) -> list[RetainedMessage]:
         """The retained messages that have not expired, oldest first."""

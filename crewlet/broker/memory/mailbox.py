@@ -113,7 +113,7 @@ class MemoryMailbox:
     @property
     def state(self) -> MailboxState:
         out = sum(not held.stuck for held in self._held.values())
-        tried = len(self._tried())
+        tried = len(self._tried_positions())
         return MailboxState(self.mailbox, waiting=len(self._fresh) - tried, in_flight=out + tried)
 
     @property
@@ -136,7 +136,7 @@ class MemoryMailbox:
         if single:
             self._fresh = deque(one for one in self._fresh if one.position not in single)
 
-    def _tried(self) -> set[int]:
+    def _tried_positions(self) -> set[int]:
         """Stored positions that the owner of a leased mailbox recorded as tried."""
         recorded = {one.position for one in self.attempts}
         return recorded.intersection(one.position for one in self._fresh) if recorded else recorded
@@ -279,7 +279,7 @@ class MemoryMailbox:
         """The oldest unsettled messages. Delivers nothing."""
         self.looked_at()
         mail = [*((one.mail, True) for one in self._held.values())]
-        tried = self._tried()
+        tried = self._tried_positions()
         mail += [(one, one.position in tried) for one in self._fresh]
         mail = [one for one in mail if one[0].position > after]
         mail.sort(key=lambda one: one[0].position)

@@ -11,7 +11,7 @@ from actors.ports import NoMailbox, Receipt, TooLarge
 from crewlet import topics
 from crewlet.broker.memory.blobs import StoredBlobs
 from crewlet.broker.memory.broadcast import MemoryBroadcasts
-from crewlet.broker.memory.log import HISTORY, MemoryLog, RetainedMessage
+from crewlet.broker.memory.log import MAX_RETAINED, MemoryLog, RetainedMessage
 from crewlet.broker.memory.mailbox import MailboxMessage, MemoryMailbox
 from crewlet.broker.memory.requests import MemoryRequestReply
 from crewlet.broker.memory.state_logs import MemoryLogs
@@ -197,7 +197,7 @@ class MemoryServer:
             message_id=delivery.message_id,
             body=delivery.body,
         )
-        if len(self._dead_letters) > HISTORY:
+        if len(self._dead_letters) > MAX_RETAINED:
             del self._dead_letters[next(iter(self._dead_letters))]
         self.broadcast.tell(topic, delivery.body)
 

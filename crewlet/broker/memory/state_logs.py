@@ -32,7 +32,7 @@ from crewlet.broker.subjects import matches
 
 log = structlog.get_logger(__name__)
 
-BATCH: Final = 4000
+MAX_RECORDS_PER_CALL: Final = 4000
 """Most records that a follower reports in one call."""
 
 CALL_S: Final = 5.0
@@ -194,24 +194,24 @@ class MemoryLogs:
 class MemoryFollower:
     """Implements `crewlet.broker.logs.Follower`.
 
-    It calls `heard` in a later iteration of the loop than the one that stored the records. The
+    It calls `listener` in a later iteration of the loop than the one that stored the records. The
     first call has no records, and only gives the number that are pending.
     """
 
     def __init__(
-        self, logs: MemoryLogs, stream: str, after: int, heard: Heard, doubt: Callable[[], None]
+        self, logs: MemoryLogs, stream: str, after: int, listener: Heard, doubt: Callable[[], None]
     ) -> None:
         self.stream = stream
         self.open = True
         self._logs = logs
         self._after = after
-        self._heard = heard
+        self._listener = listener
         self._doubt = doubt
         self._loop = asyncio.get_running_loop()
         self._paused = False
         self._in_doubt = False
         self._due = False
-        self._begun = False
+        self._has_begun = False
         logs.followers.append(self)
         self.wake()
 
@@ -244,21 +244,21 @@ class MemoryFollower:
         if self.open and self._in_doubt:
             self.end()
             self._doubt()
-        if not self.open or (self._paused and self._begun):
+        if not self.open or (self._paused and self._has_begun):
             return
         stored = self._logs.get(self.stream)
         start = stored.index_after(self._after)
-        entries = stored.entries[start : start + BATCH] if self._begun else []
+        entries = stored.entries[start : start + MAX_RECORDS_PER_CALL] if self._has_begun else []
         if entries:
             self._after = entries[-1].seq
-        elif self._begun:
+        elif self._has_begun:
             return
-        self._begun = True
+        self._has_begun = True
         pending = len(stored.entries) - start - len(entries)
         if pending:
             self.wake()
         try:
-            self._heard(entries, pending)
+            self._listener(entries, pending)
         except Exception:
             log.exception("state_log_listener_failed", stream=self.stream)
             self.interrupt()
@@ -308,10 +308,10 @@ class MemoryStateLogs:
         return appended
 
     async def follow(
-        self, stream: str, after: int, heard: Heard, doubt: Callable[[], None]
+        self, stream: str, after: int, listener: Heard, doubt: Callable[[], None]
     ) -> MemoryFollower:
         await self._read(stream)
-        follower = MemoryFollower(self._logs, stream, after, heard, doubt)
+        follower = MemoryFollower(self._logs, stream, after, listener, doubt)
         self._followers = [one for one in self._followers if one.open] + [follower]
         return follower
 

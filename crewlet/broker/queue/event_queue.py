@@ -28,7 +28,7 @@ log = structlog.get_logger(__name__)
 
 BOX: Final = "mail"
 """The runtime names a consumer by seat and box. Here each mailbox is a seat with this one box."""
-SHARED: Final = 0
+SHARED_EPOCH: Final = 0
 """The epoch of a shared mailbox, which has no owner and whose readers compete."""
 
 ASK_WITHIN_S: Final = 2.0
@@ -70,7 +70,9 @@ class EventQueue(Publisher):
             return
         await self._broker.start()
         self._runtime = SeatRuntime(
-            NodeSpec(self._broker, epoch=SHARED), clock=self._clock, on_failure=self._on_failure
+            NodeSpec(self._broker, epoch=SHARED_EPOCH),
+            clock=self._clock,
+            on_failure=self._on_failure,
         )
         await self._runtime.start()
         self._paused = False
@@ -187,12 +189,12 @@ class EventQueue(Publisher):
         runtime = self._check_live()
         mailbox = Mailbox(topic, group)
         await self._broker.ensure(mailbox)
-        run = self._counted(handler)
+        run = self._count_running_calls(handler)
         consumed = ConsumerSpec(mailbox, reader(key), run, options, self._backoff)
         await self._consumer(mailbox)
         await runtime.attach(str(mailbox), BOX, consumed)
 
-    def _counted(self, handler: Handle) -> Callable[[Partition], Awaitable[Outcome]]:
+    def _count_running_calls(self, handler: Handle) -> Callable[[Partition], Awaitable[Outcome]]:
         """Wrap a handler for the runtime, and count its running calls for `wait_for_handlers`."""
 
         async def run(partition: Partition) -> Outcome:

@@ -124,7 +124,7 @@ class Publisher:
             _call_all(self._unconfirmed, topic, stamped)
         elif first and not event.node:
             self._tell_recorders(stamped, body, attached)
-        self._tell(topic, stamped)
+        self._notify_listeners(topic, stamped)
         return Published(stamped, receipt)
 
     def _refills(self, topic: str, event: Event) -> bool:
@@ -147,7 +147,7 @@ class Publisher:
         body = _encoded(stamped)
         self._broadcasting.broadcast(topic, body)
         self._tell_recorders(stamped, body, None)
-        self._tell(topic, stamped)
+        self._notify_listeners(topic, stamped)
 
     def announce(self, event: Event) -> None:
         """Send a live-only event to those who follow its type now. It may be lost."""
@@ -247,7 +247,7 @@ class Publisher:
             return None
         return self._broadcasting.reconnects
 
-    def _tell(self, topic: str, event: Event) -> None:
+    def _notify_listeners(self, topic: str, event: Event) -> None:
         _call_all(self._listeners, topic, event)
 
     def _tell_recorders(

@@ -133,8 +133,8 @@ class Block:
         first = start + _HEAD.size
         subject = self.data[first : first + min(_HEAD.unpack(head)[3], _SUBJECT_SHOWN)]
         # If the length is wrong, the body follows. It may be a secret, and is not shown.
-        found = re.fullmatch(rb"[\w$.=/:-]+", subject)
-        return found[0].decode() if found and b"." in subject else ""
+        matched = re.fullmatch(rb"[\w$.=/:-]+", subject)
+        return matched[0].decode() if matched and b"." in subject else ""
 
     def _sequences(self, start: int, stop: int) -> Iterator[int]:
         """Yield the messages' sequences. A tombstone has that of the message which it deletes."""

@@ -27,7 +27,7 @@ from crewlet.broker.server import files as server_files
 from crewlet.broker.server import launch, store_owner
 from crewlet.broker.server.config import ServerSpec, configuration
 from crewlet.broker.server.files import LOG
-from crewlet.broker.server.log_monitor import LOOK_S, DiskWatch, LogTail, PeerRefusals
+from crewlet.broker.server.log_monitor import CHECK_EVERY_S, DiskWatch, LogTail, PeerRefusals
 from crewlet.broker.server.namesake import refuse_namesake
 from crewlet.broker.server.progress import Progress
 from crewlet.broker.server.space import Space, out_of_space, space_of
@@ -37,16 +37,16 @@ from crewlet.broker.settings import ClusterMember, LeafLink, Sync, link_files
 from crewlet.common.user_code import run_in_thread
 from crewlet.errors import BrokerRefused
 
-FRESH_S: Final = 0.05
+SPACE_CACHE_S: Final = 0.05
 """How long `recent_space` reuses one measurement of the free disk space."""
 
 log = structlog.get_logger(__name__)
 
 USER: Final = "crewlet"
-READY_S: Final = 60.0
+START_STALL_S: Final = 60.0
 """A starting server is given up after it has made no progress for this long."""
 
-TERM_S: Final = 3.0
+STOP_STALL_S: Final = 3.0
 """A stopping server is killed after this long without work. A kill loses nothing, but the next
 start must read the whole store."""
 
@@ -64,10 +64,10 @@ _ANYWHERE: Final = ("0.0.0.0", "::", "[::]")  # noqa: S104 - compared, not bound
 HEALTHY_S: Final = 30.0
 """After the server has run this long, the restart backoff is reset."""
 
-TRIES: Final = 10
+MAX_FAILURES: Final = 10
 """Failed starts and runs in a row after which the server is given up. A full disk is waited out."""
 
-SPACE_S: Final = 300.0
+SPACE_WAIT_S: Final = 300.0
 """How long the first start waits for space on a full disk."""
 
 
@@ -161,9 +161,9 @@ class EmbeddedServer:
     def recent_space(self) -> Space:
         """Like `space`, but cheap enough to call for each event.
 
-        It reuses a measurement that is younger than FRESH_S, unless that found the space low.
+        It reuses a measurement that is younger than SPACE_CACHE_S, unless that found the space low.
         """
-        is_fresh = time.monotonic() - self._measured_at < FRESH_S
+        is_fresh = time.monotonic() - self._measured_at < SPACE_CACHE_S
         return self._space if is_fresh and not self._space.low else self.space
 
     def trouble(self) -> Trouble | None:
@@ -181,7 +181,7 @@ class EmbeddedServer:
         """Start the server and wait until it listens. A failed start leaves nothing behind.
 
         Raises NodeRefused if another process has the folder or the member's name, BrokerRefused if
-        the server cannot run, and Unavailable if its disk stays full for SPACE_S.
+        the server cannot run, and Unavailable if its disk stays full for SPACE_WAIT_S.
         """
         if self._stopped:
             raise BrokerRefused("the embedded broker was stopped: open another one")
@@ -216,7 +216,7 @@ class EmbeddedServer:
 
     async def _boot(self) -> None:
         try:
-            async with asyncio.timeout(SPACE_S):
+            async with asyncio.timeout(SPACE_WAIT_S):
                 await self._wait_for_space()
         except TimeoutError:
             raise Unavailable(f"the disk of {self._folder} is full: free space on it") from None
@@ -322,7 +322,7 @@ class EmbeddedServer:
 
     async def _ready(self, child: asyncio.subprocess.Process) -> int:
         """Wait until the child listens, and return its port. Raises BrokerRefused."""
-        progress = Progress(child.pid, READY_S, "broker_server_recovering")
+        progress = Progress(child.pid, START_STALL_S, "broker_server_recovering")
         while not progress.is_stuck():
             if child.returncode is not None:
                 reason = server_files.last_words(self._folder)
@@ -331,10 +331,10 @@ class EmbeddedServer:
             if port is not None:
                 return port
             await asyncio.sleep(0.005)
-        raise BrokerRefused(f"the embedded broker was not ready and idle for {READY_S:.0f} s")
+        raise BrokerRefused(f"the embedded broker was not ready and idle for {START_STALL_S:.0f} s")
 
     async def _watch(self) -> None:
-        """Restart the server whenever it exits, until it has failed TRIES times in a row."""
+        """Restart the server whenever it exits, until it has failed MAX_FAILURES times in a row."""
         waits = Backoff(*BACKOFF_S).waits()
         while (child := self._child) is not None:
             since = time.monotonic()
@@ -373,7 +373,7 @@ class EmbeddedServer:
         noted_at = time.monotonic()
         try:
             while True:
-                await asyncio.wait({ended}, timeout=LOOK_S)
+                await asyncio.wait({ended}, timeout=CHECK_EVERY_S)
                 for host, reason in peers.look(time.monotonic()):
                     log.warning("broker_peer_trouble", peer=host, reason=reason)
                 if ended.done():
@@ -432,14 +432,14 @@ class EmbeddedServer:
         if space_of(self._folder).full:
             self._log_full()
         while space_of(self._folder).full:  # noqa: ASYNC110 - free space has no notification
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(CHECK_EVERY_S)
 
     async def _respawn(self) -> bool:
         """Restart the server; False if it has failed too often. Prefer the old port, so that
         clients reconnect by themselves, and use a new one if that is taken."""
         old = self._port
         waits = Backoff(*BACKOFF_S).waits()
-        for attempt, delay_s in zip(range(TRIES - self._failures), waits, strict=False):
+        for attempt, delay_s in zip(range(MAX_FAILURES - self._failures), waits, strict=False):
             await self._wait_for_space()
             try:
                 await self._spawn(old if attempt % 2 == 0 else self._spec.wanted_port)
@@ -452,7 +452,7 @@ class EmbeddedServer:
                     error=self._error,
                     again_in_s=delay_s,
                 )
-                await asyncio.sleep(delay_s if attempt > 0 and self._failures < TRIES else 0)
+                await asyncio.sleep(delay_s if attempt > 0 and self._failures < MAX_FAILURES else 0)
                 continue
             self._error = ""
             self._full = False
@@ -476,12 +476,12 @@ class EmbeddedServer:
             return
         try:
             child.send_signal(signal.SIGTERM)
-            progress = Progress(child.pid, TERM_S, "broker_server_stopping")
+            progress = Progress(child.pid, STOP_STALL_S, "broker_server_stopping")
             while child.returncode is None and ready and not progress.is_stuck():
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(child.wait(), TERM_S / 4)
+                    await asyncio.wait_for(child.wait(), STOP_STALL_S / 4)
             if child.returncode is None and ready:
-                log.info("broker_server_killed", pid=child.pid, after_s=TERM_S)
+                log.info("broker_server_killed", pid=child.pid, after_s=STOP_STALL_S)
         finally:
             # Also kill the child if the wait was cancelled.
             if child.returncode is None:

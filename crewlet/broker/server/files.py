@@ -32,9 +32,9 @@ def find_program() -> Path:
     """Find the nats-server that PROGRAM_VARIABLE names, or the wheel's, or one on PATH. Raises
     BrokerRefused if none exists."""
     if chosen := os.environ.get(PROGRAM_VARIABLE):
-        if (found := shutil.which(chosen)) is None:
+        if (path := shutil.which(chosen)) is None:
             raise BrokerRefused(f"{PROGRAM_VARIABLE} is {chosen}, which is not an executable file")
-        return Path(found).resolve()
+        return Path(path).resolve()
     beside = [Path(sys.executable).parent / PROGRAM] if sys.executable else []
     for candidate in (*beside, *_in_wheel(), *_on_path()):
         if os.access(candidate, os.X_OK):
@@ -57,13 +57,13 @@ def find_python() -> str:
     own = sys.executable or ""
     if Path(own).name.lower().startswith(("python", "pypy")) and not getattr(sys, "frozen", False):
         return own
-    found = shutil.which(Path(sys.base_prefix) / "bin" / "python3") or shutil.which("python3")
-    if found is None:
+    path = shutil.which(Path(sys.base_prefix) / "bin" / "python3") or shutil.which("python3")
+    if path is None:
         raise BrokerRefused(
             f"the embedded broker is started through Python, but {own or 'this program'} is not an "
             "interpreter: put python3 on PATH, or set stream.type to nats"
         )
-    return str(found)
+    return str(path)
 
 
 async def check_version(program: Path) -> None:
@@ -84,8 +84,8 @@ async def check_version(program: Path) -> None:
         if child.returncode is None:
             child.kill()
             await child.wait()
-    found = re.search(r"v(\d+\.\d+\.\d+)", text.decode(errors="replace"))
-    version = found.group(1) if found else "unknown"
+    matched = re.search(r"v(\d+\.\d+\.\d+)", text.decode(errors="replace"))
+    version = matched.group(1) if matched else "unknown"
     if not version.startswith(VERSION):
         raise BrokerRefused(
             f"{program} is version {version} and {VERSION}x is needed: "
@@ -147,5 +147,5 @@ def _in_wheel() -> list[Path]:
 
 
 def _on_path() -> list[Path]:
-    found = shutil.which(PROGRAM)
-    return [Path(found)] if found else []
+    path = shutil.which(PROGRAM)
+    return [Path(path)] if path else []

@@ -21,7 +21,7 @@ from crewlet.common.chores import Chore, Chores
 
 log = structlog.get_logger(__name__)
 
-LOOK_S: Final = 0.2
+CHECK_EVERY_S: Final = 0.2
 """Interval between checks of the log. It delays detection, and a check costs one stat call."""
 
 ASK_S: Final = 1.0
@@ -57,14 +57,16 @@ class LinkWatch:
 
     def start(self, chores: Chores) -> None:
         if self._task is None:
-            self._task = chores.create_task(Chore("leaf-link", self._look, LOOK_S))
+            self._task = chores.create_task(
+                Chore("leaf-link", self._check_connection, CHECK_EVERY_S)
+            )
 
     async def stop(self) -> None:
         task = self._task
         self._task = None
         await cancel_and_wait(task)
 
-    async def _look(self) -> None:
+    async def _check_connection(self) -> None:
         """Check once whether the leaf connection has broken, or is back.
 
         It is back if a member answers and the log shows no new loss from the time of that request.

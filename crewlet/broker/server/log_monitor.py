@@ -14,7 +14,7 @@ from crewlet.broker.server.space import Space, disk_usage
 
 MOST_READ: Final = 256 * 1024
 
-LOOK_S: Final = 2.0
+CHECK_EVERY_S: Final = 2.0
 """Interval between checks of the log."""
 
 ROOM_BYTES: Final = 64 * 2**20
@@ -30,7 +30,7 @@ _WRITE_ERROR: Final = re.compile(
 
 type Finding = Literal["fine", "full", "still full", "room again"]
 
-AGAIN_S: Final = 60.0
+REPORT_EVERY_S: Final = 60.0
 """Interval between reports of the same refusal. A member retries several times a second."""
 
 _REFUSED: Final = re.compile(
@@ -117,14 +117,16 @@ class PeerRefusals:
         self._reported_at: dict[tuple[str, str], float] = {}
 
     def look(self, now: float) -> list[tuple[str, str]]:
-        """Return the new refusals not reported in the last AGAIN_S. `now` is monotonic time."""
-        fresh = [refusal for refusal in refusals(self._tail.new_lines()) if self._due(refusal, now)]
+        """Return the new refusals not reported in the last REPORT_EVERY_S. `now` is monotonic."""
+        fresh = [
+            refusal for refusal in refusals(self._tail.new_lines()) if self._is_due(refusal, now)
+        ]
         self._reported_at = {
-            refusal: at for refusal, at in self._reported_at.items() if now - at < AGAIN_S
+            refusal: at for refusal, at in self._reported_at.items() if now - at < REPORT_EVERY_S
         }
         self._reported_at |= dict.fromkeys(fresh, now)
         return fresh
 
-    def _due(self, refusal: tuple[str, str], now: float) -> bool:
+    def _is_due(self, refusal: tuple[str, str], now: float) -> bool:
         reported_at = self._reported_at.get(refusal)
-        return reported_at is None or now - reported_at >= AGAIN_S
+        return reported_at is None or now - reported_at >= REPORT_EVERY_S

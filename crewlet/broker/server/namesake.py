@@ -13,7 +13,7 @@ from typing import Final
 from crewlet.broker.settings import ClusterMember, TlsSettings
 from crewlet.errors import NodeRefused
 
-ANSWER_S: Final = 2.0
+GREETING_TIMEOUT_S: Final = 2.0
 """A peer that has not greeted by then counts as not running."""
 
 
@@ -46,7 +46,7 @@ async def _greeting(peer: str, tls: TlsSettings | None) -> dict[str, object]:
     """Return the INFO that a member sends on each new connection; empty if there is none."""
     host, _, port = peer.rpartition(":")
     try:
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(GREETING_TIMEOUT_S):
             reader, writer = await asyncio.open_connection(
                 host.strip("[]"), int(port), ssl=_context(tls) if tls else None
             )

@@ -12,7 +12,7 @@ import structlog
 
 LOG_EVERY_S: Final = 5.0
 
-BUSY: Final = 0.02
+BUSY_CPU_SHARE: Final = 0.02
 """The share of a core above which a server counts as working. An idle one uses less."""
 
 log = structlog.get_logger(__name__)
@@ -51,4 +51,4 @@ class Progress:
         self._looked = now
         cpu_s = self._work[0] - before[0]
         moved = self._work[1] - before[1]
-        return cpu_s < BUSY * self._patience_s and moved <= 0
+        return cpu_s < BUSY_CPU_SHARE * self._patience_s and moved <= 0

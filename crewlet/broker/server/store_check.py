@@ -40,14 +40,14 @@ DROP_VARIABLE: Final = "CREWLET_DROP_DAMAGED"
 
 NOTE_EVERY_S: Final = 4.0
 
-HASH_S: Final = 5.0
-SUSPECT_S: Final = 30.0
+HASH_LIMIT_S: Final = 5.0
+SUSPECT_LIMIT_S: Final = 30.0
 """How long a check may hash what has no CRC, and blocks whose CRC is wrong."""
 
-READ_S: Final = 5.0
+READ_LIMIT_S: Final = 5.0
 """How long a check may read blocks that show no sign of a change, so that a start stays short."""
 
-MOST_REPORTED: Final = 100
+MAX_REPORTED: Final = 100
 
 _STREAMS: Final = "jetstream/*/streams"
 _SETTINGS: Final = ("meta.inf", "meta.sum")
@@ -114,7 +114,7 @@ class StoreCheck:
                 self._check_settings(path)
             self._check_blocks()
             if self._unchecked:
-                log.warning("broker_files_unchecked", blocks=self._unchecked, after_s=READ_S)
+                log.warning("broker_files_unchecked", blocks=self._unchecked, after_s=READ_LIMIT_S)
             # The server will rewrite the other files, and their old CRCs would undo that.
             self._sums = {name: one for name, one in self._sums.items() if _is_followed(name)}
             if had_closed_files:
@@ -149,7 +149,7 @@ class StoreCheck:
             is_history = self._stream(path) not in _STATE
             ranked.append((not has_changed, known is not None, is_history, -stat.st_mtime_ns, path))
         for may_be_left, *_, path in sorted(ranked):
-            if may_be_left and time.monotonic() > self._began + READ_S:
+            if may_be_left and time.monotonic() > self._began + READ_LIMIT_S:
                 self._unchecked += 1
             else:
                 self._check_block(path)
@@ -160,7 +160,7 @@ class StoreCheck:
         known = self._sums.get(self._name(path))
         trusted = known.size if known is not None and known.covers(block.data) else 0
         is_suspect = known is not None and not trusted and 0 < known.size <= len(block.data)
-        deadline = self._began + (SUSPECT_S if is_suspect else HASH_S)
+        deadline = self._began + (SUSPECT_LIMIT_S if is_suspect else HASH_LIMIT_S)
         found: list[str] = []
         start = 0 if trusted < len(block.data) else trusted
         while start < len(block.data):
@@ -251,13 +251,13 @@ class StoreCheck:
 
     def _report(self, path: Path, found: list[str]) -> None:
         stream = self._stream(path)
-        lines = [f"{stream}: {what} ({self._name(path)})" for what in found[:MOST_REPORTED]]
+        lines = [f"{stream}: {what} ({self._name(path)})" for what in found[:MAX_REPORTED]]
         for line in lines:
             log.error("broker_file_damaged", stream=stream, damage=line)
         earlier = damage_in(self._folder)
         lines = list(dict.fromkeys([*(earlier.lines if earlier else ()), *lines]))
         with disk.replacing(self._folder / REPORT) as file:
-            file.write("".join(f"{line}\n" for line in lines[-MOST_REPORTED:]).encode())
+            file.write("".join(f"{line}\n" for line in lines[-MAX_REPORTED:]).encode())
 
     # -- the CRCs -------------------------------------------------------------------------
 

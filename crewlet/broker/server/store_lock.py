@@ -17,7 +17,7 @@ from actors.forks import drop_at_fork
 from crewlet.errors import NodeRefused
 
 NAME: Final = "lock"
-PATIENCE_S: Final = 2.0
+OWNER_EXIT_WAIT_S: Final = 2.0
 """How long to wait for a dead owner's child process to exit."""
 
 
@@ -39,7 +39,7 @@ class StoreLock:
 
     async def take(self) -> None:
         """Acquire the lock, or raise NodeRefused naming the process that has it. If that process is
-        dead, wait up to PATIENCE_S first."""
+        dead, wait up to OWNER_EXIT_WAIT_S first."""
         fd = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             await self._lock(fd)
@@ -53,7 +53,7 @@ class StoreLock:
         drop_at_fork(self._file)
 
     async def _lock(self, fd: int) -> None:
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + OWNER_EXIT_WAIT_S
         while not _locked(fd):
             holder = _holder(fd)
             if _alive(holder) or time.monotonic() > deadline:

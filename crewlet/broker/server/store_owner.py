@@ -44,10 +44,10 @@ def owner_of(member: ClusterMember | None) -> StoreOwner | None:
 
 def check_alone(folder: Path) -> None:
     """Raise BrokerRefused if the store is a member's."""
-    found = _read(folder)
-    if found is not None and not found.ran_alone:
+    stored = _read(folder)
+    if stored is not None and not stored.ran_alone:
         raise BrokerRefused(
-            f"{folder} belongs to {found}. Alone it would be a second company, whose work the "
+            f"{folder} belongs to {stored}. Alone it would be a second company, whose work the "
             "fleet never gets: start it with its node file (`--node NODE.yaml`), whose "
             f"stream.cluster names all members. To go from a fleet to one node, see {GUIDE}"
         )
@@ -57,8 +57,8 @@ def check_member(folder: Path, wanted: StoreOwner | None = None) -> None:
     """Raise BrokerRefused if the store has messages that are not those of the member `wanted`."""
     if not has_streams(folder):  # so a wrong name can be corrected during the first boot
         return
-    found = _read(folder) or StoreOwner()
-    if found.ran_alone:
+    stored = _read(folder) or StoreOwner()
+    if stored.ran_alone:
         raise BrokerRefused(
             f"{folder} has run without its cluster, which would drop "
             "the tasks, answers, items, tokens and pauses of that time. To give those up, start "
@@ -72,9 +72,9 @@ def check_member(folder: Path, wanted: StoreOwner | None = None) -> None:
             "that into a new data folder, for a member with the node's old id "
             f"({GUIDE}#from-one-node-to-a-fleet)"
         )
-    if found.node and wanted and found != wanted:
+    if stored.node and wanted and stored != wanted:
         raise BrokerRefused(
-            f"{folder} belongs to {found}, but this node is {wanted}: give --node and --data of "
+            f"{folder} belongs to {stored}, but this node is {wanted}: give --node and --data of "
             f"the same member. If the folder is a copy, start {wanted.node} with {_EMPTY}"
         )
 

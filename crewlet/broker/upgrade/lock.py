@@ -14,7 +14,7 @@ from crewlet.broker.coordination.table import StoreTable
 
 FLEET: Final = Bucket("fleet", log=OWNERSHIP)
 
-POLL_S: Final = 0.25
+LOCK_POLL_S: Final = 0.25
 LOG_EVERY_S: Final = 5.0
 
 log = structlog.get_logger(__name__)
@@ -84,7 +84,7 @@ class MigrationLock:
             if loop.time() >= log_at:
                 log_at = loop.time() + LOG_EVERY_S
                 log.warning("waiting_for_migration", node=row.node, progress=row.progress)
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(LOCK_POLL_S)
 
     def check(self) -> None:
         """Raise LockLost if the process has stood still for so long that another may take over."""

@@ -30,11 +30,11 @@ from crewlet.errors import StoreUnavailable
 OLD_KEY: Final = "protocol"
 """Each fleet of 0.3.0 to 0.9.1 has this row in FLEET. It tells old data from a new fleet."""
 
-RENEWALS: Final = 4
+RENEWALS_PER_TTL: Final = 4
 """The lock is renewed, and the progress logged, this often in a lease's TTL."""
 
-TRIES: Final = 5
-AGAIN_S: Final = 2.0
+MAX_TRIES: Final = 5
+MIGRATION_RETRY_S: Final = 2.0
 """With the deadlines of the calls that fail, the tries outlast an election."""
 
 log = structlog.get_logger(__name__)
@@ -85,8 +85,8 @@ class Migration:
         await retry_until_answered(
             lambda: self._try(lock),
             (Unavailable, StoreUnavailable),
-            tries=TRIES,
-            pause_s=AGAIN_S,
+            tries=MAX_TRIES,
+            pause_s=MIGRATION_RETRY_S,
             on_retry=lambda error: log.warning("migration_interrupted", reason=str(error)),
         )
 
@@ -148,7 +148,7 @@ class Migration:
         lock.check()
         work = asyncio.ensure_future(step.run(upgrade))
         try:
-            while not (await asyncio.wait({work}, timeout=self.ttl_s / RENEWALS))[0]:
+            while not (await asyncio.wait({work}, timeout=self.ttl_s / RENEWALS_PER_TTL))[0]:
                 log.warning("migration_progress", step=title, done=upgrade.done, of=upgrade.total)
                 await lock.renew(f"step {title}, {upgrade.done} of {upgrade.total} done")
             await work

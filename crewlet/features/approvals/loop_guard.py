@@ -37,7 +37,7 @@ from crewlet.inbound.last_comment import last_comment
 from crewlet.sources import Notification, native
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.active import NoRun
-from crewlet.turns.runs.events import ENDS, RELEASED, held_for
+from crewlet.turns.runs.events import ENDS, RELEASED, serialize_held
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Held, IllegalInput, Origin, Run
 
@@ -294,7 +294,7 @@ class LoopGuard:
         inbox behind the messages that were held.
         """
         events = [event_of(one) for one in work.messages if one.id in wakes]
-        held = tuple(held_for(work.seat.handle, event) for event in events)
+        held = tuple(serialize_held(work.seat.handle, event) for event in events)
         # Read the run again, because other seats add messages to it too.
         run = await self._runs.get(run.handle, run.run_id)
         assert run.request is not None

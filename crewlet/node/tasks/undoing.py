@@ -11,8 +11,8 @@ from crewlet.turns.durable.journal import event_key
 from crewlet.turns.durable.rows import TaskSteps, for_each
 from crewlet.turns.durable.undo import events_to_replay
 from crewlet.turns.durable.waits import open_answers
-from crewlet.turns.runs.events import Replays, undoing
-from crewlet.turns.runs.finish import PUBLISH_S
+from crewlet.turns.runs.events import ReplayedEvents, undo_message
+from crewlet.turns.runs.finish import PUBLISH_TIMEOUT_S
 
 
 async def withdraw_consults(host: TaskHost, steps: TaskSteps, cancel: Cancel) -> None:
@@ -30,7 +30,7 @@ async def begin_undoing(host: TaskHost, steps: TaskSteps, cancel: Cancel) -> boo
     if not (keys := tuple(event_key(steps, id) for id in await events_to_replay(steps))):
         return False
     first = decode((await steps.read(keys[0])).value)
-    replays = Replays(keys, undo_for=cancel.result.reason, by=cancel.by or HOST)
-    event = undoing(steps.handle, steps.task, first, replays, cancel.at)
-    await host.queue.publish(topics.inbox(steps.handle), event, within_s=PUBLISH_S)
+    replays = ReplayedEvents(keys, undo_for=cancel.result.reason, by=cancel.by or HOST)
+    event = undo_message(steps.handle, steps.task, first, replays, cancel.at)
+    await host.queue.publish(topics.inbox(steps.handle), event, within_s=PUBLISH_TIMEOUT_S)
     return True

@@ -177,8 +177,10 @@ class Phase:
 
         The kind `refusal` means that the model declined; `category` is the vendor's word for why.
         """
-        self._error_kind, self._reason = _shown(kind), _shown(reason)
-        self._refusal = Refusal(_shown(category), self._reason) if kind == "refusal" else None
+        self._error_kind, self._reason = _fit_for_event(kind), _fit_for_event(reason)
+        self._refusal = (
+            Refusal(_fit_for_event(category), self._reason) if kind == "refusal" else None
+        )
 
     def now(self) -> datetime:
         return datetime.now(UTC) if self._recorder is None else self._recorder.now()
@@ -369,6 +371,6 @@ def _failure(error: BaseException) -> tuple[str, str]:
     return "exception", f"{type(error).__name__}: {error}"
 
 
-def _shown(text: str) -> str:
+def _fit_for_event(text: str) -> str:
     """Make a text fit for an event: short, without known secrets and without surrogates."""
     return redacted(text).encode("utf-8", "replace").decode()[:MAX_REASON]

@@ -115,21 +115,21 @@ class Steps:
     def check_may_act(self) -> None:
         """Raise Waiting if a wait has begun to end the attempt. Any thread may call it."""
 
-    def _claim_wait(self, wanted: WaitRequest) -> str:
+    def _claim_wait(self, request: WaitRequest) -> str:
         """Like `_claim`, for a wait."""
-        check_name(wanted.name)
+        check_name(request.name)
         if (step := current_step()) is not None:
             raise ValueError(
-                f"the wait {wanted.name!r} is inside the step {step.name!r}: move it out of the "
+                f"the wait {request.name!r} is inside the step {step.name!r}: move it out of the "
                 "step's function"
             )
         tasks = {task for tasks in self._tasks_by_event.values() for task in tasks}
         if len(self._tasks_by_event) > 1 or len(tasks) > 1:
             raise ValueError(
-                f"the wait {wanted.name!r} needs a turn of its own, but this one is for several "
+                f"the wait {request.name!r} needs a turn of its own, but this one is for several "
                 "tasks or notifications: send a task for each, and wait in that"
             )
-        return self._claim(wanted.name, "")
+        return self._claim(request.name, "")
 
     def _claim(self, name: str, event: str) -> str:
         """Return the step's task, and note that it has used this name."""
@@ -287,13 +287,13 @@ async def _give_up(steps: Steps, step: BegunStep, error: BaseException) -> None:
     steps.raised(step, error)
 
 
-async def run_wait(steps: Steps, wanted: WaitRequest, shape: Any = None) -> Any:
+async def run_wait(steps: Steps, request: WaitRequest, shape: Any = None) -> Any:
     """See `Turn.wait`, `Turn.sleep` and `Turn.consult`."""
     check_shape(shape)
-    values = await steps.wait(wanted)
-    if wanted.kind == "consult":
-        return {handle: from_json(values.get(handle, NONE)) for handle in wanted.questions}
-    return None if values[""] == NONE else decoded(wanted.name, values[""], shape, "signal")
+    values = await steps.wait(request)
+    if request.kind == "consult":
+        return {handle: from_json(values.get(handle, NONE)) for handle in request.questions}
+    return None if values[""] == NONE else decoded(request.name, values[""], shape, "signal")
 
 
 def without_loop[T](call: Callable[[], Coroutine[Any, Any, T]]) -> T:

@@ -21,16 +21,16 @@ class DraftMask:
     What `feed` has returned is always a start of what `redacted` makes of the whole text."""
 
     def __init__(self) -> None:
-        self._held = ""
+        self._held_back = ""
         self._learn()
 
     def feed(self, piece: str) -> str:
         """Return the text that this piece makes safe to show."""
         if self._version != _version_of_secrets():
             self._learn()
-        text = self._held + piece
+        text = self._held_back + piece
         cut = self._before_whole_secrets(text, self._open_end(text))
-        self._held = text[cut:]
+        self._held_back = text[cut:]
         return _well_formed(redacted(text[:cut], self._secrets))
 
     def _learn(self) -> None:

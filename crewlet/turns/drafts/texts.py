@@ -45,9 +45,9 @@ class _Epoch:
 
     def after(self, cursor: str) -> Piece | None:
         """Return the next piece for a reader at this cursor, or None if there is nothing new."""
-        found = _CURSOR.fullmatch(cursor)
-        goes_on = found is not None and found[1] == self._id and int(found[2]) <= self._length
-        start = int(found[2]) if found and goes_on else 0
+        parsed = _CURSOR.fullmatch(cursor)
+        goes_on = parsed is not None and parsed[1] == self._id and int(parsed[2]) <= self._length
+        start = int(parsed[2]) if parsed and goes_on else 0
         # At the end there is nothing to send, unless the reader must clear an older epoch's text.
         if start == self._length and (goes_on or not cursor):
             return None

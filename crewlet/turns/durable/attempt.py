@@ -201,11 +201,11 @@ class AttemptSteps(Steps):
             raise
 
     async def _values(
-        self, steps: TaskSteps, wanted: WaitRequest
+        self, steps: TaskSteps, request: WaitRequest
     ) -> Mapping[str, bytes] | OpenWait:
-        if wanted.kind == "consult" and f"{steps.key_of(wanted.name)}.waits" not in steps.keys:
-            await self._check_may_begin(steps, wanted.name)
-        return await values_of(self.journal, steps, wanted, self._context)
+        if request.kind == "consult" and f"{steps.key_of(request.name)}.waits" not in steps.keys:
+            await self._check_may_begin(steps, request.name)
+        return await values_of(self.journal, steps, request, self._context)
 
     def check_may_act(self) -> None:
         if self._pausing.has_begun and current_step() is None:

@@ -1,4 +1,4 @@
-"""Keeps the rows of waiting tasks in memory, so that a resumed turn need not read them again.
+"""Keeps the stored steps of waiting tasks in memory, so that a resumed turn need not read them.
 
 A handler starts at its first line after each wait. Without the cache, its 100th wait would cost a
 hundred reads.

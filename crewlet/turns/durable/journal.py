@@ -1,4 +1,4 @@
-"""`Journal` reads and writes the rows of one attempt's tasks, and keeps its first failure.
+"""Reads and stores the results of `turn.step` in one attempt, and keeps the first failure.
 
 A handler may catch the error of a failed write and answer as if a step had not happened. So the
 failure is kept here: no further step begins, and it replaces the handler's outcome.
@@ -27,9 +27,9 @@ from crewlet.turns.durable.cache import StepCache
 from crewlet.turns.durable.rows import MAX_STEPS, StepRow, StoredStep, TaskSteps, read_steps
 from crewlet.turns.pending import PendingTurn
 
-TRIES: Final = 30
+MAX_STORE_TRIES: Final = 30
 """How often a read or a write of steps is tried while the store is unavailable."""
-AGAIN_S: Final = 1.0
+STORE_RETRY_S: Final = 1.0
 """The pause between two tries to store a value. If none succeeds, a retry repeats the step."""
 
 _OUTAGES: Final = (StoreUnavailable, PublishUnknown, StorageFull, BrokerError)
@@ -108,7 +108,7 @@ class Journal:
                 await self.add(steps, key, self.row(steps, ""), encode(event))
 
     async def retried[T](self, call: Callable[[], Awaitable[T]], name: str = "") -> T:
-        """Make a call for the step `name`, up to TRIES times."""
+        """Make a call for the step `name`, up to MAX_STORE_TRIES times."""
 
         async def once() -> T:
             try:
@@ -118,7 +118,9 @@ class Journal:
                 raise StepDamaged(f"{what} cannot go on, and is not repeated: {error}") from None
 
         try:
-            return await retry_until_answered(once, _OUTAGES, tries=TRIES, pause_s=AGAIN_S)
+            return await retry_until_answered(
+                once, _OUTAGES, tries=MAX_STORE_TRIES, pause_s=STORE_RETRY_S
+            )
         except (Fenced, StoreUnavailable, StepDamaged) as error:
             self.failure = self.failure or error
             raise
@@ -159,7 +161,9 @@ class Journal:
             case StepFailed():
                 return Unusable(reason_of(str(self.failure)))
             case StoreUnavailable():
-                return Interrupted(reason_of(f"its steps are unavailable: {self.failure}"), AGAIN_S)
+                return Interrupted(
+                    reason_of(f"its steps are unavailable: {self.failure}"), STORE_RETRY_S
+                )
             case Fenced():
                 raise self.failure
 

@@ -13,7 +13,7 @@ from crewlet.turns.contract.step import HANDLER_TASK
 from crewlet.turns.contract.waits import Waiting
 from crewlet.turns.durable.subtasks import LOOP_ROUNDS, Subtask, is_any_at_work
 
-GRACE_S: Final = 5.0
+SUBTASK_GRACE_S: Final = 5.0
 """How long a subtask may work outside steps. One that never ends must not keep the task's slot."""
 
 FIRST_LOOK_S: Final = 0.001
@@ -86,8 +86,8 @@ class PauseTracker:
                 await self._changed.wait()
             elif seen != self._changes:
                 pass
-            elif root and idle_s < GRACE_S and is_any_at_work(root, self._waiting):
-                pause_s = min(max(idle_s, FIRST_LOOK_S), GRACE_S / 20)
+            elif root and idle_s < SUBTASK_GRACE_S and is_any_at_work(root, self._waiting):
+                pause_s = min(max(idle_s, FIRST_LOOK_S), SUBTASK_GRACE_S / 20)
                 idle_s += pause_s
                 with suppress(TimeoutError):
                     async with asyncio.timeout(pause_s):

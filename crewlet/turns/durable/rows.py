@@ -69,7 +69,7 @@ SAME_TASK: Final = timedelta(days=6)
 An id may be reused after seven days. This is a day less, because the nodes' clocks may differ.
 """
 
-AT_ONCE: Final = 32
+MAX_CONCURRENT_READS: Final = 32
 """How many rows are read at a time."""
 
 ROW_BYTES: Final = 700
@@ -221,11 +221,11 @@ async def _create(store: Store, key: str, row: StepRow, fence: Fence | None) -> 
 
 
 async def for_each[A, T](call: Callable[[A], Awaitable[T]], items: Sequence[A]) -> list[T]:
-    """Return the results of `call` for the items, of which AT_ONCE are under way at a time."""
+    """Return the results of `call` for the items, MAX_CONCURRENT_READS at a time."""
     if len(items) == 1:  # common case: one call needs no task
         return [await call(items[0])]
     results: list[T] = []
-    for some in batched(items, AT_ONCE, strict=False):
+    for some in batched(items, MAX_CONCURRENT_READS, strict=False):
         # Each call ends before an error is raised, so that none goes on beside a retry.
         for result in await asyncio.gather(*map(call, some), return_exceptions=True):
             if isinstance(result, BaseException):

@@ -48,7 +48,9 @@ class Replay(AttemptSteps):
     ) -> None:
         super().__init__(journal, work, context)
         self._found = found
-        self._left: set[str] | None = None  # the keys of the steps whose undo or value is lacking
+        self._steps_to_undo: set[str] | None = (
+            None  # the keys of the steps whose undo or value is lacking
+        )
 
     async def begin(self, name: str, event: str, undo: Undo | None = None) -> BegunStep:
         with self._pausing.busy():
@@ -71,16 +73,16 @@ class Replay(AttemptSteps):
 
     def _end_if_all_found(self, steps: TaskSteps) -> None:
         """End the attempt early, because the rest of the handler may call a tool outside a step."""
-        if self._left is None:
-            self._left = set(to_undo(steps))
-        self._left -= self._found.keys() & steps.keys
-        if not self._left:
+        if self._steps_to_undo is None:
+            self._steps_to_undo = set(to_undo(steps))
+        self._steps_to_undo -= self._found.keys() & steps.keys
+        if not self._steps_to_undo:
             self._pausing.begin()
 
     async def _values(
-        self, steps: TaskSteps, wanted: WaitRequest
+        self, steps: TaskSteps, request: WaitRequest
     ) -> Mapping[str, bytes] | OpenWait:
-        return await values_of(self.journal, steps, wanted, None)
+        return await values_of(self.journal, steps, request, None)
 
     async def _outcome(self, error: BaseException | None) -> Outcome | None:
         return None

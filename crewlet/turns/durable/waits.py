@@ -1,7 +1,7 @@
 """Finds the values of a wait, or begins it: stores its deadline, and asks its colleagues.
 
-Each value is a row that any node may write, and whose first writer wins. So a signal and the
-time-out of its wait cannot both count.
+A handler waits with `turn.wait`, `turn.sleep` or `turn.consult`. Each value is a row that any node
+may write, and whose first writer wins. So a signal and the time-out of its wait cannot both count.
 """
 
 import asyncio
@@ -61,27 +61,27 @@ class Colleagues(Protocol):
 
 
 async def values_of(
-    journal: Journal, steps: TaskSteps, wanted: WaitRequest, colleagues: Colleagues | None
+    journal: Journal, steps: TaskSteps, request: WaitRequest, colleagues: Colleagues | None
 ) -> Mapping[str, bytes] | OpenWait:
     """Return the wait's values, or else what it lacks. Without `colleagues` it only reads."""
-    if wanted.kind == "consult":
-        return await _answers(journal, steps, wanted, colleagues)
-    name = wanted.name
-    is_signal = wanted.kind == "signal"
+    if request.kind == "consult":
+        return await _answers(journal, steps, request, colleagues)
+    name = request.name
+    is_signal = request.kind == "signal"
     key = signal_key(steps.handle, steps.task, name) if is_signal else f"{steps.key_of(name)}.slept"
     found = steps.known(key)
     if found is None and (is_signal or key in steps.keys):
         found = await journal.retried(partial(steps.find, key), name)
     if found is not None:
         return {"": found.value}
-    if wanted.seconds is None or colleagues is None:
-        return OpenWait(Wait(wanted.kind, name), (key,))
-    until = journal.clock.now() + timedelta(seconds=wanted.seconds)
+    if request.seconds is None or colleagues is None:
+        return OpenWait(Wait(request.kind, name), (key,))
+    until = journal.clock.now() + timedelta(seconds=request.seconds)
     until = (await _start(journal, steps, name, _Start(until))).until or until
     if journal.clock.now() < until:
-        return OpenWait(Wait(wanted.kind, name, until), (key,))
+        return OpenWait(Wait(request.kind, name, until), (key,))
     if not is_signal:
-        slept = journal.row(steps, name, kind="sleep", duration_s=wanted.seconds)
+        slept = journal.row(steps, name, kind="sleep", duration_s=request.seconds)
         return {"": (await journal.add(steps, key, slept, NONE)).value}
     late = StoredStep(journal.row(steps, name, kind="timeout", since=steps.since), NONE)
     first = await journal.retried(partial(add_signal, steps.store, key, late), name)
@@ -100,20 +100,20 @@ async def _start(journal: Journal, steps: TaskSteps, name: str, new: _Start) -> 
 
 
 async def _answers(
-    journal: Journal, steps: TaskSteps, wanted: WaitRequest, colleagues: Colleagues | None
+    journal: Journal, steps: TaskSteps, request: WaitRequest, colleagues: Colleagues | None
 ) -> Mapping[str, bytes] | OpenWait:
-    name = wanted.name
+    name = request.name
     base = steps.key_of(name)
     is_new = f"{base}.waits" not in steps.keys
-    if not wanted.questions:
+    if not request.questions:
         return {}
     if is_new and colleagues is None:
         return OpenWait(Wait("consult", name), (base,))
     if is_new and colleagues is not None:
-        refusals = (colleagues.refusal(*pair) for pair in wanted.questions.items())
+        refusals = (colleagues.refusal(*pair) for pair in request.questions.items())
         if why := next(filter(None, refusals), ""):
             raise ConsultRefused(f"the consult {name!r} is refused: {why}")
-    new = _Start(colleagues=tuple(wanted.questions), message=journal.message_id)
+    new = _Start(colleagues=tuple(request.questions), message=journal.message_id)
     start = await _start(journal, steps, name, new)
     keys = {f"{base}.answer-{at}": handle for at, handle in enumerate(start.colleagues)}
     if not is_new and (unseen := [key for key in keys if key not in steps.keys]):
@@ -122,7 +122,7 @@ async def _answers(
     async def ask(key: str) -> None:
         assert colleagues is not None
         try:
-            await colleagues.consult(keys[key], wanted.questions.get(keys[key], ""), name, key)
+            await colleagues.consult(keys[key], request.questions.get(keys[key], ""), name, key)
         except AskRefused:  # the seat has left the company since the check, or has no mailbox
             silence = StoredStep(journal.row(steps, f"{name}: {keys[key]}", kind="answer"), NONE)
             steps.remember(key, await add_row(steps.store, key, silence, None))

@@ -39,7 +39,7 @@ from crewlet.turns.runs.events import ENDS, triggers_of
 
 NOTE: Final = "callers"
 """The key of the note in the conversation log that lists the messages with an inquiry."""
-NOTED: Final = 100
+MAX_NOTED_CALLERS: Final = 100
 """How many earlier callers the note keeps.
 
 If the turn of an older caller runs again, it finds its inquiry only when it repeats a question.
@@ -63,7 +63,7 @@ class TurnInquiries:
 
     async def hears_last_reply(self) -> bool:
         """Whether this turn handles the last open reply of one of its inquiries."""
-        return any(hears_last_reply(one, self._handled()) for one in await self._find())
+        return any(hears_last_reply(one, self._handled_ids()) for one in await self._find())
 
     async def callers(self) -> list[str]:
         """Return the ids of the messages whose senders wait for this turn's inquiries."""
@@ -71,8 +71,8 @@ class TurnInquiries:
 
     async def may_be_silent(self) -> bool:
         """Whether all callers get an answer even if this turn gives none."""
-        found = await self._find()
-        return bool(found) and all(may_be_silent(one, self._handled()) for one in found)
+        inquiries = await self._find()
+        return bool(inquiries) and all(may_be_silent(one, self._handled_ids()) for one in inquiries)
 
     @asynccontextmanager
     async def awaiting(self, session: Session, colleague: str, channel: str) -> AsyncIterator[None]:
@@ -97,28 +97,30 @@ class TurnInquiries:
 
     async def end(self, turn_id: str, result: Result) -> tuple[Inquiry, ...]:
         """Add the turn's result to its inquiries, and return them."""
-        if not (found := await self._find()):
+        if not (inquiries := await self._find()):
             return ()
         branch = self._state.branch
         end = TurnEnd(
             turn_id=turn_id,
-            messages=self._handled(),
+            messages=self._handled_ids(),
             result=result,
             asked=tuple(self._asked),
             branch=branch.name if branch else "",
         )
         # A redelivered caller may arrive in one batch with newer messages. Those share this turn's
         # answer, so they join its inquiry.
-        if shared := [one for one in found if {*one.callers} & {*one.due} & {*self._triggers}]:
-            await self._join(shared[0], self._new_callers(found))
-        return tuple([await self._store.change(one, partial(after_turn, end=end)) for one in found])
+        if shared := [one for one in inquiries if {*one.callers} & {*one.due} & {*self._triggers}]:
+            await self._join(shared[0], self._new_callers(inquiries))
+        return tuple(
+            [await self._store.change(one, partial(after_turn, end=end)) for one in inquiries]
+        )
 
     async def _add(self, session: Session, question: Question) -> None:
         """Add the question to the turn's open inquiries. New callers join one, or start one."""
         found = await self._find()
         inquiries = [one for one in found if one.result is None]
         if callers := self._new_callers(found):
-            noted = [*self._noted()[-NOTED:], *callers]
+            noted = [*self._noted_ids()[-MAX_NOTED_CALLERS:], *callers]
             await session.log.set_note(NOTE, msgspec.json.encode(noted).decode())
             inquiries = inquiries or [Inquiry(id=new_id(), channel=self._asked_on())]
             await self._join(inquiries[0], callers)
@@ -137,8 +139,10 @@ class TurnInquiries:
 
     async def _find(self) -> list[Inquiry]:
         """Read the inquiries that the turn's messages belong to."""
-        noted = self._noted()
-        ids = [id for id in self._handled() if self._asked or id in noted or self._may_be_reply(id)]
+        noted = self._noted_ids()
+        ids = [
+            id for id in self._handled_ids() if self._asked or id in noted or self._may_be_reply(id)
+        ]
         return await self._store.of(self._seat, ids)
 
     def _may_be_reply(self, id: str) -> bool:
@@ -152,19 +156,19 @@ class TurnInquiries:
             return is_derived(id) and not is_named(id)
         return event.type == types.A2A_MESSAGE
 
-    def _handled(self) -> tuple[str, ...]:
+    def _handled_ids(self) -> tuple[str, ...]:
         """The ids of the turn's messages, and those of an interrupted turn that it continues."""
         session = self._state.session
         logged = session.log.event_ids if session else ()
         return tuple(dict.fromkeys((*self._triggers, *logged)))
 
-    def _new_callers(self, found: Sequence[Inquiry]) -> list[str]:
+    def _new_callers(self, inquiries: Sequence[Inquiry]) -> list[str]:
         """Return the turn's messages that are in no inquiry yet. Skip replies and runs' ends."""
         others = {one.id for one in self._events if one.type in (types.A2A_MESSAGE, *ENDS)}
-        others = others.union(*(one.messages for one in found))
-        return [id for id in self._handled() if id not in others]
+        others = others.union(*(one.messages for one in inquiries))
+        return [id for id in self._handled_ids() if id not in others]
 
-    def _noted(self) -> list[str]:
+    def _noted_ids(self) -> list[str]:
         """Return the ids of the messages that the conversation log lists as having an inquiry."""
         session = self._state.session
         note = session.log.note(NOTE) if session else ""

@@ -25,10 +25,10 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import is_named, work_key
 from crewlet.turns.ledger.keys import LedgerKeys
 
-MOST_LISTED: Final = 10_000
+MAX_LISTED_KEYS: Final = 10_000
 """The most keys of a seat that are listed for `LedgerKeys`. With more, each row is read."""
 
-REREAD_S: Final = 3.0
+READ_RETRY_FOR_S: Final = 3.0
 """How long an owner repeats a failed read before it runs the turn: a server may restart."""
 PAUSE_S: Final = 0.25
 
@@ -102,14 +102,15 @@ class Ledger:
     ) -> dict[str, LedgerRow]:
         """The rows of the ids that a turn has handled. Empty if the store does not answer.
 
-        With its `fence`, the seat's owner reads only the rows that may exist, for up to REREAD_S.
+        With its `fence`, the seat's owner reads only the rows that may exist, for up to
+        READ_RETRY_FOR_S.
         """
         is_free = self._keys.is_free
         event_ids = [id for id in event_ids if not is_free(seat, ledger_key(seat, id), fence)]
         if not event_ids:
             return {}
         now = asyncio.get_running_loop().time
-        deadline = now() + (REREAD_S if fence else 0.0)
+        deadline = now() + (READ_RETRY_FOR_S if fence else 0.0)
         while True:
             try:
                 return await self._rows(seat, event_ids)
@@ -179,7 +180,7 @@ class Ledger:
             self.expect(seat, event_ids)
             await asyncio.gather(*(self._write(seat, row) for row in rows))
         else:
-            await self._fenced(seat, rows, fence)
+            await self._write_fenced(seat, rows, fence)
             if self._keys.completed(seat, fence):
                 await self._list(seat, fence)
 
@@ -187,29 +188,29 @@ class Ledger:
         """Load the keys of the seat's rows, so that a message without a row needs no read."""
         if isinstance(self._store, KeyListing):
             with suppress(StoreUnavailable):  # the owner goes on reading its rows
-                keys = await self._store.keys(LEDGER, f"{seat}.", fence, MOST_LISTED)
+                keys = await self._store.keys(LEDGER, f"{seat}.", fence, MAX_LISTED_KEYS)
                 if keys is not None:
                     self._keys.listed(seat, fence, keys)
 
-    async def _fenced(self, seat: str, rows: Sequence[LedgerRow], fence: Fence) -> None:
+    async def _write_fenced(self, seat: str, rows: Sequence[LedgerRow], fence: Fence) -> None:
         """Write the rows under the fence. If some exist already, write the rest without them."""
-        left = {ledger_key(seat, row.event_id): WORKED.codec.encode(row) for row in rows}
-        if all(self._keys.is_free(seat, key, fence) for key in left):
-            left = NewRows(left)
-        self._keys.add(left)  # before the write, whose result may stay unknown
-        while left:
+        unwritten = {ledger_key(seat, row.event_id): WORKED.codec.encode(row) for row in rows}
+        if all(self._keys.is_free(seat, key, fence) for key in unwritten):
+            unwritten = NewRows(unwritten)
+        self._keys.add(unwritten)  # before the write, whose result may stay unknown
+        while unwritten:
             try:
-                await self._store.record(LEDGER, left, fence)
+                await self._store.record(LEDGER, unwritten, fence)
             except Conflict as conflict:
-                there = left.keys() & set(conflict.keys)
+                there = unwritten.keys() & set(conflict.keys)
                 log.info("ledger_rows_exist", seat=seat, keys=sorted(there))
                 if not there:
                     raise StoreUnavailable(
                         "the store reported a conflict without its keys"
                     ) from conflict
-                left = {key: row for key, row in left.items() if key not in there}
+                unwritten = {key: row for key, row in unwritten.items() if key not in there}
             else:
-                self._tell_results(seat, rows, written=left)
+                self._tell_results(seat, rows, written=unwritten)
                 return
 
     def _tell_results(self, seat: str, rows: Sequence[LedgerRow], written: Collection[str]) -> None:

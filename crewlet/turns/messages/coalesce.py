@@ -89,7 +89,7 @@ def digest(constituents: Sequence[Constituent]) -> str:
     *earlier, last = titled
     bullets = [_bullet(one, titled[at + 1 :]) for at, one in enumerate(earlier)]
     blocks = (
-        f"## {len(constituents)} messages in one conversation{_about(constituents)}",
+        f"## {len(constituents)} messages in one conversation{_conversation_title(constituents)}",
         f"These {len(constituents)} messages waited together and are one piece of work. Read "
         "all of them before you do anything, and reply at most once. The earlier ones come first, "
         "in the order of time; the latest stands below the line, in full. "
@@ -108,7 +108,7 @@ def _without_common_title(constituents: Sequence[Constituent]) -> Sequence[Const
     return constituents if len(titles) > 1 else [replace(one, subject="") for one in constituents]
 
 
-def _about(constituents: Sequence[Constituent]) -> str:
+def _conversation_title(constituents: Sequence[Constituent]) -> str:
     """The title of the conversation, from the latest message that has one (many comments do not).
 
     Falls back to the conversation identity, so that the reader knows what to look up.

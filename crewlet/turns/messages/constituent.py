@@ -114,12 +114,12 @@ def _constituent(event: Event, fields: Mapping[str, Any], common: _Common) -> Co
         message=common.occurrence,
         metadata=metadata,
         recon=event.extra(RECON, bool, False),
-        addressed=_addressed(event),
+        addressed=_is_addressed(event),
         description=str(fields.get("description") or "") if is_notification else "",
     )
 
 
-def _addressed(event: Event) -> bool:
+def _is_addressed(event: Event) -> bool:
     """Whether the event is addressed to this seat. Only external notifications may not be."""
     if event.type != types.EXTERNAL_NOTIFICATION:
         return True

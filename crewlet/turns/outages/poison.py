@@ -8,7 +8,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-PROVEN: Final = 3
+FAILURES_TO_BLAME: Final = 3
 """A message is blamed after this many failures that each followed another turn's success. A flaky
 provider rarely causes that, and blaming it wrongly costs one delivery."""
 
@@ -16,7 +16,7 @@ PATIENCE: Final = 10
 """After this many failures in a row of a message that is not blamed, the seat tries its other
 messages first. The tenth failure comes about 30 minutes after the first."""
 
-MOST: Final = 100
+MAX_SUSPECTS: Final = 100
 """The number of suspect messages remembered for each seat."""
 
 type Blame = Literal["provider", "message", "unclear"]
@@ -39,17 +39,17 @@ class Suspect(Struct, frozen=True):
     fresh: bool = False
 
 
-def failed_again(known: Suspect | None, *, at: float, worked_at: float | None) -> Suspect:
+def failed_again(suspect: Suspect | None, *, at: float, worked_at: float | None) -> Suspect:
     """Count a failure at `at`. `worked_at` is the time of the provider's last success."""
-    if known is None:
+    if suspect is None:
         return Suspect(1, 0, at)
-    fresh = worked_at is not None and worked_at > known.at
-    return Suspect(known.failures + 1, known.proven + fresh, at, fresh)
+    fresh = worked_at is not None and worked_at > suspect.at
+    return Suspect(suspect.failures + 1, suspect.proven + fresh, at, fresh)
 
 
 def blame(suspect: Suspect) -> Blame:
     """The cause of the last failure. A message blamed earlier is not blamed for a later outage."""
-    if suspect.fresh and suspect.proven >= PROVEN:
+    if suspect.fresh and suspect.proven >= FAILURES_TO_BLAME:
         return "message"
     return "unclear" if suspect.failures % PATIENCE == 0 else "provider"
 
@@ -71,7 +71,7 @@ class PoisonDetector:
         worked_at = self._worked.get(provider or f"seat:{handle}")
         suspect = failed_again(suspects.pop(message, None), at=at, worked_at=worked_at)
         suspects[message] = suspect  # keeps the dict ordered by last failure
-        if len(suspects) > MOST:
+        if len(suspects) > MAX_SUSPECTS:
             del suspects[next(iter(suspects))]
         return blame(suspect)
 

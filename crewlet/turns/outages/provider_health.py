@@ -37,7 +37,7 @@ AFTER_PROBE_S: Final = 1.0
 """The pause between a successful probe and the turn. It keeps an unavailable provider from being
 called twice in one second when the probe misses the outage."""
 
-AGAIN_S: Final = 1.0
+LIFT_RETRY_S: Final = 1.0
 """The pause before lifting a hold again if the seat did not reply."""
 
 BUDGET_CHECK_S: Final = 5.0
@@ -289,7 +289,7 @@ class ProviderHealth:
                     self._outages.pop(handle, None)  # the seat has left this node
                 return
             except TimeoutError:
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(LIFT_RETRY_S)
 
     async def _is_held(self, handle: str) -> bool:
         """Set the hold again, in case it was lifted. False if the seat has left this node."""

@@ -26,7 +26,7 @@ BUDGET: Final = "budget"
 
 HOLDS: Final = (PROVIDER, SETUP, BUDGET)
 
-FIRST_S: Final = 5.0
+FIRST_WAIT_S: Final = 5.0
 """The wait after the first failure. Doubled 14 times, it is about a day."""
 
 LONGEST_FREE_S: Final = 600.0
@@ -48,7 +48,7 @@ STALE_S: Final = 3600.0
 """A failure this long after the planned probe starts a new outage. With one hour, a day costs at
 most 24 deliveries even if every failure starts a new outage."""
 
-MOST_DOUBLINGS: Final = 20
+MAX_DOUBLINGS: Final = 20
 """Caps the wait at about two months."""
 
 
@@ -83,7 +83,7 @@ class Outage(Struct, frozen=True, kw_only=True):
 
 
 def failed(
-    known: Outage | None,
+    previous: Outage | None,
     *,
     at: datetime,
     reason: str,
@@ -92,43 +92,43 @@ def failed(
     hold: str = PROVIDER,
     free: bool = False,
 ) -> Outage:
-    """Start an outage after a failed turn, or extend `known`.
+    """Start an outage after a failed turn, or extend `previous`.
 
     `draw` (0 to 1) scales the jitter. `free` means that the turn used no delivery.
     """
-    if known is None or known.hold != hold or _is_stale(known, at):
-        known = Outage(since=at, reason=reason, at=at, wait_s=0.0, spent=0, hold=hold)
-    spent = known.spent + 1
-    spacing_s = _doubled(spent)
+    if previous is None or previous.hold != hold or _is_stale(previous, at):
+        previous = Outage(since=at, reason=reason, at=at, wait_s=0.0, spent=0, hold=hold)
+    spent = previous.spent + 1
+    spacing_s = _doubled_wait_s(spent)
     if free:
         spacing_s = min(spacing_s, LONGEST_SETUP_S if hold == SETUP else LONGEST_FREE_S)
     wait_s = _wait_s(spacing_s, retry_after_s, draw)
-    return structs.replace(known, reason=reason, at=at, wait_s=wait_s, spent=spent, probes=0)
+    return structs.replace(previous, reason=reason, at=at, wait_s=wait_s, spent=spent, probes=0)
 
 
 def probed(
-    known: Outage, *, at: datetime, reason: str, retry_after_s: float, draw: float
+    previous: Outage, *, at: datetime, reason: str, retry_after_s: float, draw: float
 ) -> Outage:
     """Extend the outage after a failed free probe."""
-    probes = known.probes + 1
-    spacing_s = min(LONGEST_FREE_S, _doubled(known.spent + probes))
+    probes = previous.probes + 1
+    spacing_s = min(LONGEST_FREE_S, _doubled_wait_s(previous.spent + probes))
     wait_s = _wait_s(spacing_s, retry_after_s, draw)
-    return structs.replace(known, reason=reason, at=at, wait_s=wait_s, probes=probes)
+    return structs.replace(previous, reason=reason, at=at, wait_s=wait_s, probes=probes)
 
 
-def draw_of(handle: str, known: Outage | None) -> float:
+def draw_of(handle: str, previous: Outage | None) -> float:
     """The jitter draw for a seat's next wait. It differs between seats and is deterministic."""
-    nth = f"{known.spent}/{known.probes}" if known else "0/0"
+    nth = f"{previous.spent}/{previous.probes}" if previous else "0/0"
     digest = hashlib.sha256(f"{handle}:{nth}".encode()).digest()
     return int.from_bytes(digest[:4], "big") / 2**32
 
 
-def _is_stale(known: Outage, at: datetime) -> bool:
-    return (at - known.next_at).total_seconds() > max(STALE_S, known.wait_s)
+def _is_stale(previous: Outage, at: datetime) -> bool:
+    return (at - previous.next_at).total_seconds() > max(STALE_S, previous.wait_s)
 
 
-def _doubled(nth: int) -> float:
-    return float(FIRST_S * 2.0 ** min(nth - 1, MOST_DOUBLINGS))
+def _doubled_wait_s(nth: int) -> float:
+    return float(FIRST_WAIT_S * 2.0 ** min(nth - 1, MAX_DOUBLINGS))
 
 
 def _wait_s(spacing_s: float, retry_after_s: float, draw: float) -> float:

@@ -35,10 +35,10 @@ from crewlet.turns.running import TurnRegistry
 KEPT_SLOTS: Final = 4
 """How many free slots of a node are kept from background turns."""
 
-SOONEST_S: Final = 0.001
+SHORTEST_TIMER_S: Final = 0.001
 """The shortest timer. One that fires a little early would otherwise be set again in a spin."""
 
-SLOW_S: Final = 1.0
+STORED_RATE_GAP_S: Final = 1.0
 """A rate that leaves at least this long for each turn stores its starts for the next owner.
 
  That costs at most one write a second on average.
@@ -84,7 +84,7 @@ class _SeatRate:
             self._timer.cancel()
         if 0 < (wait_s := self.wait_s()) < math.inf:
             loop = asyncio.get_running_loop()
-            self._timer = loop.call_later(max(wait_s, SOONEST_S), self._advance)
+            self._timer = loop.call_later(max(wait_s, SHORTEST_TIMER_S), self._advance)
         return not wait_s
 
 
@@ -194,7 +194,7 @@ class Pace:
 
 
 def _is_slow(rate: Rate | None) -> bool:
-    return rate is not None and rate.per_s / rate.turns >= SLOW_S
+    return rate is not None and rate.per_s / rate.turns >= STORED_RATE_GAP_S
 
 
 async def warn_of_crowding(slots: int, company: Company) -> None:

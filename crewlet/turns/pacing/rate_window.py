@@ -11,7 +11,7 @@ from typing import Final
 
 from crewlet.company.sections.pace import Rate
 
-GROUPS: Final = 64
+GROUPS_PER_PERIOD: Final = 64
 """For storing, a period is cut into this many parts, and the starts in each are counted."""
 
 
@@ -33,7 +33,10 @@ class RateWindow:
         Starts that are close together all get the latest one's time, which can only delay a turn.
         """
         recent = (at for at in self._starts if now - at < rate.per_s)
-        groups = (list(same) for _, same in groupby(recent, lambda at: at * GROUPS // rate.per_s))
+        groups = (
+            list(same)
+            for _, same in groupby(recent, lambda at: at * GROUPS_PER_PERIOD // rate.per_s)
+        )
         return [(now - same[-1], len(same)) for same in groups]
 
     def restore(self, grouped: Iterable[tuple[float, int]], now: float) -> None:

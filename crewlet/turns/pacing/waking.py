@@ -10,7 +10,7 @@ from typing import Final
 
 from actors.ports import Clock
 
-LOOK_S: Final = 5.0
+CLOCK_CHECK_S: Final = 5.0
 """How often the wall clock is read."""
 
 
@@ -22,8 +22,8 @@ async def wait_by_both_clocks(
     until = clock.now() + timedelta(seconds=seconds)
     while True:
         with suppress(TimeoutError):
-            async with asyncio.timeout(min(seconds, LOOK_S)):
+            async with asyncio.timeout(min(seconds, CLOCK_CHECK_S)):
                 await event.wait()
-        seconds -= LOOK_S
+        seconds -= CLOCK_CHECK_S
         if seconds <= 0 or event.is_set() or clock.now() >= until:
             return

@@ -112,7 +112,7 @@ class ActiveRuns:
                 del index[id]
 
     async def change(
-        self, handle: str, run_id: str, given: Input, *, touch: bool = False
+        self, handle: str, run_id: str, change: Input, *, touch: bool = False
     ) -> StoredRun:
         """Apply an input to a run and store the result.
 
@@ -125,7 +125,7 @@ class ActiveRuns:
             if run is None:
                 self.forget(handle, run_id)
                 raise NoRun(f"there is no run {run_id!r} of {handle}; `crewlet run ls {handle}`")
-            return step(run, given)
+            return step(run, change)
 
         if (cached := self.get(handle, run_id)) is not None:
             with suppress(IllegalInput, Conflict):  # the cached row may be stale

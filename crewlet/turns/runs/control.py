@@ -1,6 +1,7 @@
 """Applies the messages of a seat's control mailbox, on the node that runs the seat.
 
-Most report a run's result or question. A result whose run is not open yet is stored until it is.
+Most report the result or a question of a long run, which is work that outlasts its turn. A result
+whose run is not open yet is stored until it is.
 """
 
 from collections.abc import Awaitable, Callable
@@ -26,7 +27,7 @@ from crewlet.turns.runs.state_machine import Ended, IllegalInput, Run
 from crewlet.turns.runs.store import RunStore
 from crewlet.turns.runs.waiting import WaitingRuns
 
-AGAIN_S: Final = 5.0
+RETRY_S: Final = 5.0
 CONTROL_TRIES: Final = 60
 """A control message is retried for five minutes before it uses up a delivery. A store outage is not
 the message's fault, and the messages behind it could not proceed either."""
@@ -61,16 +62,16 @@ class RunControl:
         (message,) = partition.messages
         handle = topics.handle_of(message.delivery.mailbox.topic)
         event = event_of(message)
-        given = notices.input_of(event)
-        if handle is None or given is None:
+        change = notices.input_of(event)
+        if handle is None or change is None:
             log.warning("control_unknown", type=event.type, id=event.id)
             return Ack()
         try:
             await retry_until_answered(
-                lambda: self._apply(handle, event, given),
+                lambda: self._apply(handle, event, change),
                 UNKNOWN,
                 tries=CONTROL_TRIES,
-                pause_s=AGAIN_S,
+                pause_s=RETRY_S,
                 on_retry=lambda error: log.log(
                     level_of(error), "run_control_retried", error=str(error)
                 ),
@@ -82,13 +83,13 @@ class RunControl:
             log.info("control_too_late", seat=handle, run=run_id, reason=str(error))
         return Ack()
 
-    async def _apply(self, handle: str, event: Event, given: notices.Said) -> None:
+    async def _apply(self, handle: str, event: Event, change: notices.Said) -> None:
         if arrived := event.extra(notices.ARRIVED, tuple[str, str], None):
             await self._waits.look(handle, *arrived)
         elif (cancel := event.extra(notices.CANCELS, tuple[str, str], None)) and self.cancel:
             await self.cancel(handle, *cancel)
         else:
-            await self._report(handle, event.value("run_id", str, ""), given)
+            await self._report(handle, event.value("run_id", str, ""), change)
 
     async def _report(self, handle: str, run_id: str, given: notices.Said) -> None:
         stored = self._active.get(handle, run_id) or await self._store.get(handle, run_id)
@@ -118,20 +119,20 @@ class RunControl:
             except UNKNOWN as error:
                 raise StoreUnavailable(f"run {run.run_id} was not ended: {error}") from error
 
-    async def _change(self, handle: str, run_id: str, given: notices.Said) -> None:
-        stored = await self._active.change(handle, run_id, given)
-        if isinstance(given, Ended):
+    async def _change(self, handle: str, run_id: str, change: notices.Said) -> None:
+        stored = await self._active.change(handle, run_id, change)
+        if isinstance(change, Ended):
             await self._finisher.tell(stored)
         elif stored.run.question is not None:
-            await self._queue.record(notices.asked(stored.run, stored.run.question))
+            await self._queue.record(notices.asked_event(stored.run, stored.run.question))
         await self._active.update_hold(handle)
-        if isinstance(given, Ended):
+        if isinstance(change, Ended):
             await self.early.erase(handle, run_id)
             await self._finisher.sweep(handle, but=run_id)
 
 
-def _is_early(given: Ended, run: Run | None) -> bool:
+def _is_early(change: Ended, run: Run | None) -> bool:
     """Whether this result may be for a run that is yet to be opened under the id of `run`."""
-    if is_derived(given.notice.id):  # the node's own time-out, which was for an earlier run
+    if is_derived(change.notice.id):  # the node's own time-out, which was for an earlier run
         return False
-    return run is None or (run.told and run.end is not None and run.end.id != given.notice.id)
+    return run is None or (run.told and run.end is not None and run.end.id != change.notice.id)

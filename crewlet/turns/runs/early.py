@@ -46,7 +46,7 @@ EARLY: Final = StoreTable(
     erasure="delete",
 )
 
-MOST: Final = 100
+MAX_RESULTS_PER_RUN: Final = 100
 """The most early results for one run id. Later ones are dropped."""
 
 
@@ -66,7 +66,7 @@ class EarlyResults:
 
     async def add(self, handle: str, result: EarlyResult) -> None:
         self._ids.setdefault(handle, set()).add(result.run_id)
-        if len(await self._rows(handle, result.run_id)) < MOST:
+        if len(await self._rows(handle, result.run_id)) < MAX_RESULTS_PER_RUN:
             key = key_of(key_of(handle, result.run_id), result.end.notice.id)
             await EARLY.try_write(self._store, key, result)
 

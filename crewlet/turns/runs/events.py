@@ -1,6 +1,13 @@
-"""Builds the events of a run and decodes control messages into state machine inputs.
+"""Builds the events of a long run, and decodes the messages that report on one.
 
-The ids of a run's events derive from their cause, so a repeated publish is a duplicate.
+A turn can suspend itself until something outside has happened, such as a build, a person's approval
+or a signal. The node stores that wait as a `Run`. Reports on it arrive in the seat's control
+mailbox. When the run ends, an event in the seat's inbox resumes the work.
+
+The loop guard uses runs too. It stops agents that keep waking each other, and keeps their further
+events in a run until a person lets them go on.
+
+The ids of a run's events derive from their cause, so the broker drops a repeated publish.
 """
 
 from collections.abc import Sequence
@@ -37,17 +44,17 @@ HELD_FOR: Final = "held_for"
 
 
 REPLAYS: Final = "replays"
-"""Extra field of a message whose turn calls the handler with a stored event: its `Replays`."""
+"""Extra field with `ReplayedEvents`. The handler gets those in place of this message."""
 
 ARRIVED: Final = "arrived"
 CANCELS: Final = "cancels"
-"""Extra fields of control messages that concern a task and no run."""
+"""Extra fields of the control messages that announce a task's new signal, or cancel the task."""
 
 
-class Replays(Struct, frozen=True, omit_defaults=True):
+class ReplayedEvents(Struct, frozen=True, omit_defaults=True):
     """The keys of the stored `events`. There are several only if the turn undoes steps.
 
-    `undo_for` is then the reason in the task's result, and `by` is who has cancelled it.
+    The task was cancelled then: `undo_for` is the reason for its result, and `by` the canceller.
     """
 
     events: tuple[str, ...]
@@ -55,8 +62,8 @@ class Replays(Struct, frozen=True, omit_defaults=True):
     by: str = ""
 
 
-def replays_of(event: Event) -> Replays | None:
-    return event.extra(REPLAYS, Replays, None) if REPLAYS in event.payload else None
+def replays_of(event: Event) -> ReplayedEvents | None:
+    return event.extra(REPLAYS, ReplayedEvents, None) if REPLAYS in event.payload else None
 
 
 def is_undoing(event: Event) -> bool:
@@ -65,32 +72,34 @@ def is_undoing(event: Event) -> bool:
 
 
 def woken_task(event: Event) -> str:
-    """The event id of the one named task whose wait this message ends, or ''."""
+    """The event id of the task whose wait this message ends, if it has an id of its own, or ''."""
     if REPLAYS not in event.payload or is_undoing(event):
         return ""
     triggers = event.value("triggers", tuple[str, ...], ())
     return triggers[0] if len(triggers) == 1 and is_named(triggers[0]) else ""
 
 
-def arrived(task: str, key: str, at: datetime) -> Event:
+def arrival_message(task: str, key: str, at: datetime) -> Event:
     """Build the control message that tells a seat's owner of a task's new signal or answer."""
     body = RunSaid(run_id="")
     payload = {ARRIVED: (task, key)}
     return Event.new(types.RUN_COMPLETED, at=at, trace=Trace.current(), payload=payload, body=body)
 
 
-def cancelled(task: str, by: str, at: datetime) -> Event:
+def cancel_message(task: str, by: str, at: datetime) -> Event:
     """Build the control message that has a seat's owner cancel a task, by its event's id."""
     body = RunSaid(run_id="")
     payload = {CANCELS: (task, by)}
     return Event.new(types.RUN_FAILED, at=at, trace=Trace.current(), payload=payload, body=body)
 
 
-def undoing(handle: str, task: str, first: Event, replays: Replays, at: datetime) -> Event:
-    """Build the message for a cancelled task's last turn. `first` is its first stored event."""
-    (ref,) = (one for one in tasks_of(first) if one.id == task)
+def undo_message(
+    handle: str, task: str, first_event: Event, replays: ReplayedEvents, at: datetime
+) -> Event:
+    """Build the message for a cancelled task's last turn, from its first stored event."""
+    (ref,) = (one for one in tasks_of(first_event) if one.id == task)
     id = derived_id(handle, task, ref.at, "undo")
-    conversation = conversation_identity(first) or first.value("asked_in", str, "")
+    conversation = conversation_identity(first_event) or first_event.value("asked_in", str, "")
     body = RunEnded(
         agent_id="",
         agent_role=handle,
@@ -99,7 +108,7 @@ def undoing(handle: str, task: str, first: Event, replays: Replays, at: datetime
         conversation_key=conversation,
         text=replays.undo_for,
         triggers=(task,),
-        root=first.value("root", str, "") or UNSET,
+        root=first_event.value("root", str, "") or UNSET,
     )
     payload = {
         "recipient_handle": handle,
@@ -107,23 +116,27 @@ def undoing(handle: str, task: str, first: Event, replays: Replays, at: datetime
         **continuing((ref,)),
         REPLAYS: replays,
     }
-    trace = first.trace.child()
+    trace = first_event.trace.child()
     return Event.new(types.RUN_FAILED, id=id, at=at, trace=trace, payload=payload, body=body)
 
 
-def said(event_type: str, run_id: str, text: str, at: datetime, of: Sequence[str] = ()) -> Event:
-    """Build a control message, which ends the run `run_id` or asks a question for it."""
+def control_message(
+    event_type: str, run_id: str, text: str, at: datetime, of: Sequence[str] = ()
+) -> Event:
+    """Build a control message, which ends the run `run_id` or asks a question for it.
+
+    `of` has the human seats that may answer that question."""
     body = RunSaid(run_id=run_id, text=text)
     payload = {"of": list(of)} if of else {}
     return Event.new(event_type, at=at, trace=Trace.current(), payload=payload, body=body)
 
 
-def timed_out(run: Run, at: datetime) -> Event:
+def timeout_message(run: Run, at: datetime) -> Event:
     """Build the control message that ends a run after its `timeout_s`.
 
     Every node derives the same id, so the broker stores it once.
     """
-    event = said(types.RUN_FAILED, run.run_id, TIMED_OUT, at)
+    event = control_message(types.RUN_FAILED, run.run_id, TIMED_OUT, at)
     return msgspec.structs.replace(event, id=derived_id(run.handle, run.run_id, run.fails_at))
 
 
@@ -137,7 +150,7 @@ def input_of(event: Event) -> Said | None:
     return Ended(notice, failed=event.type == types.RUN_FAILED)
 
 
-def started(run: Run) -> Event:
+def started_event(run: Run) -> Event:
     origin = run.origin
     body = RunStarted(**_of(run), triggers=origin.triggers)
     if (process := run.process) is not None:
@@ -145,12 +158,12 @@ def started(run: Run) -> Event:
     return _event(types.RUN_STARTED, run, body, run.opened_at, origin.turn_id, "started")
 
 
-def asked(run: Run, question: RunNotice) -> Event:
+def asked_event(run: Run, question: RunNotice) -> Event:
     body = RunAsked(**_of(run), question=question.text)
     return _event(types.RUN_CLARIFICATION_REQUESTED, run, body, question.at, question.id, "asked")
 
 
-def answered(
+def answered_event(
     run: Run,
     reply: RunReply,
     at: datetime,
@@ -175,7 +188,7 @@ def verdict_event_id(run: Run) -> str:
     return derived_id(run.handle, run.run_id, verdict_notice_id(run), "ended")
 
 
-def ended(run: Run, end: RunNotice, advice: str = "") -> Event:
+def ended_event(run: Run, end: RunNotice, advice: str = "") -> Event:
     """The end event, for both the event log and the seat's inbox."""
     event_type = types.RUN_FAILED if run.state is RunState.FAILED else types.RUN_COMPLETED
     item = run.origin.work_item or UNSET
@@ -201,7 +214,7 @@ def ended(run: Run, end: RunNotice, advice: str = "") -> Event:
     return _event(event_type, run, body, end.at, end.id, "ended", tasks=run.origin.tasks)
 
 
-def handed_back(run: Run, reply: RunReply) -> Event:
+def returned_reply(run: Run, reply: RunReply) -> Event:
     """Return a reply that the run did not take, as an ordinary message for the seat.
 
     It gets a new id, because the ledger lists the original as handled.
@@ -211,7 +224,7 @@ def handed_back(run: Run, reply: RunReply) -> Event:
     return msgspec.structs.replace(event, id=id)
 
 
-def held_for(handle: str, event: Event) -> str:
+def serialize_held(handle: str, event: Event) -> str:
     """Serialize an event for the loop guard, with its seat: the run may be another seat's."""
     payload = {**event.payload, HELD_FOR: Raw(msgspec.json.encode(handle))}
     return encode(msgspec.structs.replace(event, payload=payload)).decode()
@@ -223,11 +236,11 @@ def held_events(run: Run) -> list[tuple[str, Event]]:
     return [(event.extra(HELD_FOR, str, run.handle), event) for event in events]
 
 
-def released(run: Run, held: str) -> Event:
+def released_event(run: Run, serialized: str) -> Event:
     """An event that the loop guard had held. It keeps its id: no turn has handled it."""
-    event = decode(held.encode())
-    mark = Raw(msgspec.json.encode(run.run_id))
-    return msgspec.structs.replace(event, payload={**event.payload, RELEASED: mark})
+    event = decode(serialized.encode())
+    run_id_json = Raw(msgspec.json.encode(run.run_id))
+    return msgspec.structs.replace(event, payload={**event.payload, RELEASED: run_id_json})
 
 
 def resumed_turn(event: Event) -> str:
@@ -270,7 +283,7 @@ def _event(
     keys = {
         # Without a key, the end of a wait is merged with no other message.
         PARTITION_KEY: "" if run.waits else run.origin.partition_key,
-        REPLAYS: Replays((run.event_key,)) if run.waits else None,
+        REPLAYS: ReplayedEvents((run.event_key,)) if run.waits else None,
         CONVERSATION_IDENTITY: run.origin.conversation_identity,
     }
     return Event.new(

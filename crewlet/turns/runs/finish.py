@@ -21,7 +21,7 @@ from crewlet.turns.runs.active import ActiveRuns
 from crewlet.turns.runs.state_machine import HandedBack, Run, RunReply, Told
 from crewlet.turns.runs.store import RunStore, StoredRun
 
-PUBLISH_S: Final = 10.0
+PUBLISH_TIMEOUT_S: Final = 10.0
 
 SWEEP_EVERY: Final = timedelta(minutes=10)
 """The shortest time between two sweeps of a seat's finished runs.
@@ -66,24 +66,26 @@ class RunFinisher:
         await self.worked(run)
         if (reply := run.outbox) is not None:  # a reply that the run has not taken
             await self._return_reply(run, reply)
-        event = notices.ended(run, run.end)
+        event = notices.ended_event(run, run.end)
         inbox = topics.inbox(run.handle)
         # Send on the messages that the loop guard has held, unless a person has said no.
         for held in () if run.request is None else run.request.released:
-            message = notices.released(run, held)
+            message = notices.released_event(run, held)
             again = derived_id(message.id, event.id, "released")
             topic = topics.inbox(message.extra(notices.HELD_FOR, str, run.handle))
             try:
-                await self._queue.publish(topic, message, message_id=again, within_s=PUBLISH_S)
+                await self._queue.publish(
+                    topic, message, message_id=again, within_s=PUBLISH_TIMEOUT_S
+                )
             except NoMailbox:
                 if topic == inbox:  # any other seat has been removed, with its messages
                     raise
         await self._end_dropped(run)
         if run.process is not None:
             if not run.process.pid:  # its node may have died before it published the start
-                await self._queue.record(notices.started(run))
+                await self._queue.record(notices.started_event(run))
         elif run.request is None or run.request.wakes:
-            await self._queue.publish(inbox, event, within_s=PUBLISH_S)
+            await self._queue.publish(inbox, event, within_s=PUBLISH_TIMEOUT_S)
         await self._queue.record(event)
         return await self._active.change(run.handle, run.run_id, Told())
 
@@ -159,12 +161,14 @@ class RunFinisher:
         # The answer to a request for a merge may still wait in the mailbox of a seat that is held.
         # Its row stays until the ledger shows that the answer was handled.
         may_wait = run.request is not None and run.request.waits_for_lander
-        if not may_wait or await self._ledger.worked(run.handle, [notices.ended(run, run.end).id]):
+        if not may_wait or await self._ledger.worked(
+            run.handle, [notices.ended_event(run, run.end).id]
+        ):
             await self._store.delete(stored)
 
     async def _return_reply(self, run: Run, reply: RunReply) -> None:
         """Put a reply that the run has not taken back into the inbox, unless a turn has had it."""
         if await self.leaves(run, reply):
-            message = notices.handed_back(run, reply)
-            await self._queue.publish(topics.inbox(run.handle), message, within_s=PUBLISH_S)
+            message = notices.returned_reply(run, reply)
+            await self._queue.publish(topics.inbox(run.handle), message, within_s=PUBLISH_TIMEOUT_S)
         await self._active.change(run.handle, run.run_id, HandedBack())

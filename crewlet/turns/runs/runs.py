@@ -69,7 +69,7 @@ KEPT: Final = timedelta(days=1)
 LARGEST_REPLY: Final = 1024 * 1024
 """The largest reply event in bytes. A row must fit into one message of the store."""
 
-AT_ONCE: Final = 32
+MAX_CONCURRENT_TAKEOVERS: Final = 32
 """How many runs a seat's new owner takes over at a time. Runs that hold the seat go one by one."""
 
 log = structlog.get_logger(__name__)
@@ -139,7 +139,9 @@ class Runs:
     async def _send_control(
         self, handle: str, event_type: str, run_id: str, text: str, of: Sequence[str] = ()
     ) -> Published:
-        event = notices.said(event_type, run_id, answered(text).answer or "", self._clock.now(), of)
+        event = notices.control_message(
+            event_type, run_id, answered(text).answer or "", self._clock.now(), of
+        )
         return await self._queue.publish(topics.control(handle), event)
 
     async def take(self, handle: str, run_id: str) -> Event:
@@ -152,8 +154,8 @@ class Runs:
         # `outbox` is a reply that the run has not taken yet. If a turn has handled it meanwhile,
         # the run gives it up.
         if (reply := run.outbox) is not None and run.state is RunState.RESUMING:
-            given = Taken() if await self._finisher.leaves(run, reply) else HandedBack()
-            run = (await self._active.change(handle, run_id, given)).run
+            change = Taken() if await self._finisher.leaves(run, reply) else HandedBack()
+            run = (await self._active.change(handle, run_id, change)).run
             await self._active.try_update_hold(handle)
         run = step(run, Taken())  # stores nothing; raises IllegalInput if there is no answer
         assert run.reply is not None, "a taken reply stays in the row"
@@ -228,8 +230,8 @@ class Runs:
                     await self.programs.end_if_over(stored.run)
             else:
                 await self._take_over(stored.run)
-        for at in range(0, len(waiting), AT_ONCE):
-            await asyncio.gather(*map(self._take_over, waiting[at : at + AT_ONCE]))
+        for at in range(0, len(waiting), MAX_CONCURRENT_TAKEOVERS):
+            await asyncio.gather(*map(self._take_over, waiting[at : at + MAX_CONCURRENT_TAKEOVERS]))
 
     async def _take_over(self, run: Run) -> None:
         """Adopt a run of a newly acquired seat, and finish what its last owner left undone."""
@@ -323,21 +325,21 @@ class Runs:
         """
         now = self._clock.now()
         fails_at = None if timeout_s is None else now + timedelta(seconds=timeout_s)
-        given = Suspended(origin=origin, at=now, holds_seat=holds_seat, fails_at=fails_at)
+        change = Suspended(origin=origin, at=now, holds_seat=holds_seat, fails_at=fails_at)
         before = await self._store.get(handle, run_id)
         if before is None:
-            stored = await self._create(opened(handle, run_id, given))
+            stored = await self._create(opened(handle, run_id, change))
         elif origin.epoch < before.run.origin.epoch:
             raise Fenced(f"run {run_id} of {handle} belongs to a later owner of the seat")
         else:
             try:
-                stored = await self._active.change(handle, run_id, given)
+                stored = await self._active.change(handle, run_id, change)
             except RunTaken:
                 raise
             except IllegalInput as error:
                 raise StoreUnavailable(str(error)) from error
         if stored.run.request is None:
-            self._queue.record_soon(notices.started(stored.run))
+            self._queue.record_soon(notices.started_event(stored.run))
         await self._active.try_update_hold(handle)
         return Opened(stored, None if before is None else before.run)
 
@@ -416,13 +418,13 @@ class Runs:
                 )
             except Conflict as error:
                 raise StoreUnavailable(f"run {run_id} changed meanwhile; try again") from error
-        self._queue.record_soon(notices.started(run))
-        self._queue.record_soon(notices.asked(run, question))
+        self._queue.record_soon(notices.started_event(run))
+        self._queue.record_soon(notices.asked_event(run, question))
         return run
 
-    async def apply(self, run: Run, given: RequestInput) -> Run:
+    async def apply(self, run: Run, change: RequestInput) -> Run:
         """Change a request's row. NoRun and IllegalInput mean that nothing changed."""
-        return (await self._active.change(run.handle, run.run_id, given)).run
+        return (await self._active.change(run.handle, run.run_id, change)).run
 
     async def decide(self, run: Run, verdict: Verdict, text: str) -> None:
         """Store the person's answer, `verdict`, and publish `text` as the run's end.
@@ -486,7 +488,9 @@ class Runs:
         outcome: AnswerOutcome = "declined"
         if len(body) <= LARGEST_REPLY:
             outcome = await self._store_reply(run, reply)
-        await self._queue.record(notices.answered(run, reply, self._clock.now(), outcome, route))
+        await self._queue.record(
+            notices.answered_event(run, reply, self._clock.now(), outcome, route)
+        )
         return outcome == "resumed"
 
     async def _store_reply(self, run: Run, reply: RunReply) -> AnswerOutcome:

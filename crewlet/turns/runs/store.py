@@ -1,4 +1,4 @@
-"""Reads and conditionally writes the rows of runs in the coordination store."""
+"""Reads and conditionally writes the rows of long runs: work that outlasts its turn."""
 
 import hashlib
 from collections.abc import Callable, Sequence

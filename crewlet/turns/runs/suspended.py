@@ -1,4 +1,7 @@
-"""Knows which named tasks of this node's seats have had a run, and have no result yet."""
+"""Knows the tasks of this node's seats whose turn was suspended, and that have no result yet.
+
+A turn is suspended while it waits for something outside, such as a person's approval. Only tasks
+that their sender gave an id are tracked."""
 
 from collections import defaultdict
 from collections.abc import Iterable

@@ -14,14 +14,14 @@ from actors.ports import Clock, NoMailbox
 from crewlet import topics
 from crewlet.broker.queue import Publisher
 from crewlet.common.chores import Chore
-from crewlet.turns.runs.events import timed_out
+from crewlet.turns.runs.events import timeout_message
 from crewlet.turns.runs.state_machine import Run
 from crewlet.turns.runs.store import RunStore
 
-LOOK_S: Final = 60.0
+LONGEST_WAIT_S: Final = 60.0
 """The longest wait. A timer stops while the machine sleeps, but the deadlines keep nearing."""
 
-SHORTEST_S: Final = 0.1
+SHORTEST_WAIT_S: Final = 0.1
 """The shortest wait, also after a round that has failed."""
 
 
@@ -62,7 +62,7 @@ class RunTimeouts:
         if self._next is None:
             return None
         left_s = (self._next - self._clock.now()).total_seconds()
-        return min(max(left_s, SHORTEST_S), LOOK_S)
+        return min(max(left_s, SHORTEST_WAIT_S), LONGEST_WAIT_S)
 
     async def _fail_due(self) -> None:
         now = self._clock.now()
@@ -71,7 +71,7 @@ class RunTimeouts:
             stored = None if is_handled else await self._store.get(*key)
             if stored is not None and not stored.run.over and stored.run.fails_at == at:
                 with suppress(NoMailbox):  # the retirement of its seat ends the run
-                    event = timed_out(stored.run, self._clock.now())
+                    event = timeout_message(stored.run, self._clock.now())
                     await self._queue.publish(topics.control(stored.run.handle), event)
             if self._times.get(key) == at:
                 del self._times[key], self._runs[key]

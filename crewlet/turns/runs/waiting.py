@@ -1,7 +1,9 @@
-"""Keeps the run of each handler that is in `turn.wait`, `turn.sleep` or `turn.consult`.
+"""Wakes each handler that is in `turn.wait`, `turn.sleep` or `turn.consult`.
 
-Such a run has no worker and no result. It ends when one of its waits has all its rows, or is due,
-and its end calls the handler again. An end that comes too early costs only an attempt.
+These calls wait for a signal, a time or the answers of colleagues. Meanwhile the turn is suspended,
+and stored as a `Run`. Such a run has no worker and no result. It ends when one of its waits has all
+its rows, or is due, and its end calls the handler again. An end that comes too early costs only an
+attempt.
 
 No wake is lost. The writer of a row tells the seat's owner afterwards, the owner looks for the rows
 after it has opened a run, and a new owner looks for those of all runs.
@@ -32,11 +34,11 @@ from crewlet.turns.durable.waits import Waits, still_open, stored_among
 from crewlet.turns.ledger.store import Ledger
 from crewlet.turns.runs import events as notices
 from crewlet.turns.runs.active import ActiveRuns, NoRun
-from crewlet.turns.runs.finish import PUBLISH_S, RunFinisher
+from crewlet.turns.runs.finish import PUBLISH_TIMEOUT_S, RunFinisher
 from crewlet.turns.runs.state_machine import Adopted, IllegalInput, Origin, Run, RunNotice, RunState
 from crewlet.turns.runs.store import RunStore, StoredRun
 
-AGAIN_S: Final = 1.0
+RETRY_S: Final = 1.0
 
 _OUTAGES: Final = (CrewletError, BrokerError, TimeoutError)
 
@@ -61,7 +63,7 @@ class WaitingRuns:
         self.cache = StepCache()
         self.owns: Callable[[str], bool] = lambda handle: False
         """Whether this node is sure that it has the seat now."""
-        self.chore = Chore("waits", self._look_again, lambda: AGAIN_S if self._to_look else None)
+        self.chore = Chore("waits", self._look_again, lambda: RETRY_S if self._to_look else None)
         self._store = store
         self._runs = RunStore(store)
         self._active = active
@@ -177,8 +179,8 @@ class WaitingRuns:
             self.cache.add(handle, key, stored)
             await self.look(handle, stored.row.task, key)
         else:
-            event = notices.arrived(stored.row.task, key, self._clock.now())
-            await self._queue.publish(topics.control(handle), event, within_s=PUBLISH_S)
+            event = notices.arrival_message(stored.row.task, key, self._clock.now())
+            await self._queue.publish(topics.control(handle), event, within_s=PUBLISH_TIMEOUT_S)
 
     async def look(self, handle: str, task: str, row: str) -> None:
         """End the task's runs that lacked only the row with this key. For the seat's owner."""
@@ -225,7 +227,7 @@ class WaitingRuns:
         except _OUTAGES as error:
             log.log(level_of(error), "wait_not_ended", seat=key[0], run=key[1], error=str(error))
             if not self._to_look:
-                asyncio.get_running_loop().call_later(AGAIN_S, self.chore.wake.set)
+                asyncio.get_running_loop().call_later(RETRY_S, self.chore.wake.set)
             self._to_look[key] = None
 
     async def _can_go_on(self, run: Run, *, reads: bool) -> bool:
@@ -252,9 +254,9 @@ class WaitingRuns:
     async def _wake(self, stored: StoredRun) -> None:
         """Put the run's end into the inbox, and then mark the row. A repeat has the same id."""
         run = stored.run
-        event = notices.ended(run, RunNotice(_end_id(run), self._clock.now(), ""))
+        event = notices.ended_event(run, RunNotice(_end_id(run), self._clock.now(), ""))
         try:
-            await self._queue.publish(topics.inbox(run.handle), event, within_s=PUBLISH_S)
+            await self._queue.publish(topics.inbox(run.handle), event, within_s=PUBLISH_TIMEOUT_S)
         except NoMailbox:  # the retirement of its seat ends the run
             return
         await self._close(stored, RunState.COMPLETED, "")

@@ -47,7 +47,7 @@ class CompletionRecorder:
         """
         if inquiries is None or (result := turn.result) is None:
             return turn
-        found = await self._retried(turn, lambda: inquiries.end(turn.turn_id, result))
+        found = await self._write_with_retries(turn, lambda: inquiries.end(turn.turn_id, result))
         return None if found is None else replace(turn, inquiries=found)
 
     async def record(
@@ -71,9 +71,11 @@ class CompletionRecorder:
         if resumed and woken_task(event_of(turn.messages[0])):
             own = []
         ids = list(dict.fromkeys((*own, *resumed, *map(message_key, shown))))
-        return await self._retried(turn, lambda: self._record(turn, ids, fence))
+        return await self._write_with_retries(turn, lambda: self._record(turn, ids, fence))
 
-    async def _retried[T](self, turn: CompletedTurn, write: Callable[[], Awaitable[T]]) -> T | None:
+    async def _write_with_retries[T](
+        self, turn: CompletedTurn, write: Callable[[], Awaitable[T]]
+    ) -> T | None:
         """Repeat a write while the store is unavailable. Return None after LEDGER_TRIES."""
 
         def failed(error: Exception) -> None:

@@ -16,7 +16,7 @@ from crewlet.turns.attempt import Attempt, Settlement, Stopped, settlement_of
 from crewlet.turns.contract.turn import Abandon, Answered, Outcome, Suspend
 from crewlet.turns.durable.waits import Waits
 
-AGAIN_S: Final = 2.0
+RETRY_S: Final = 2.0
 
 log = structlog.get_logger(__name__)
 
@@ -54,5 +54,5 @@ async def end_log(attempt: Attempt, outcome: Outcome | Stopped) -> Settlement | 
     log.warning("conversation_log_unavailable", seat=attempt.handle, error=str(failure))
     reason = f"the conversation log is unavailable: {failure}"
     if is_leased(attempt.work.messages[0].delivery):
-        return Settlement(FreeDefer(reason, AGAIN_S), "defer")
-    return settlement_of(Defer(reason, AGAIN_S))
+        return Settlement(FreeDefer(reason, RETRY_S), "defer")
+    return settlement_of(Defer(reason, RETRY_S))

@@ -48,8 +48,8 @@ EVENTS: Final = StoreTable(
 _TOMBSTONES: Final = EVENTS.aged(24 * 3600.0)
 """The same table, for deleting: the marker of a deleted row then expires after a day."""
 
-PUBLISH_S: Final = 10.0
-AGAIN_S: Final = 1.0
+PUBLISH_TIMEOUT_S: Final = 10.0
+RETRY_S: Final = 1.0
 
 NOT_KEPT: Final = "could not store the finished turn for its reflection"
 NOT_SENT: Final = "could not publish the finished turn for its reflection"
@@ -195,7 +195,7 @@ async def _publish(store: Store | None, queue: Publisher, handle: str, event: Ev
     After a permanent error, the event is logged and dropped, and the result is True.
     """
     try:
-        await queue.publish(topics.reflect(handle), event, within_s=PUBLISH_S)
+        await queue.publish(topics.reflect(handle), event, within_s=PUBLISH_TIMEOUT_S)
     except (PublishUnknown, NotLive) as error:
         log.log(level_of(error), "reflection_not_sent", seat=handle, id=event.id, error=str(error))
         return False
@@ -220,4 +220,4 @@ def _key(handle: str, event_id: str) -> str:
 
 
 def _later(message: ReceivedMessage) -> Defer:
-    return (FreeDefer if is_leased(message.delivery) else Defer)(NOT_SENT, AGAIN_S)
+    return (FreeDefer if is_leased(message.delivery) else Defer)(NOT_SENT, RETRY_S)

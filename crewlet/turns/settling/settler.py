@@ -114,7 +114,7 @@ class TurnSettler:
         """Do what the outcome requires and return how to settle the messages."""
         settlement = await self._settle(attempt, outcome)
         if isinstance(settled := settlement.settled, Nak) and _is_final(attempt.work, settled):
-            await self._ended(attempt, settled)
+            await self._run_end_hooks(attempt, settled)
         return settlement
 
     async def _settle(self, attempt: Attempt, outcome: Outcome | Stopped) -> Settlement:
@@ -131,7 +131,7 @@ class TurnSettler:
                     return Settlement(HandlerDefer(outcome.reason, outcome.retry_after_s), "defer")
                 return settlement_of(outcome)
             case Stopped():
-                return await self._stopped(attempt, outcome)
+                return await self._complete_stopped(attempt, outcome)
         await self._got_through(attempt, outcome)
         match outcome:
             case Ack():
@@ -142,7 +142,7 @@ class TurnSettler:
             case Suspend():
                 return await self._suspend(attempt, outcome)
             case Abandon():
-                await self._ended(attempt, outcome)
+                await self._run_end_hooks(attempt, outcome)
                 return await self._abandon(attempt, outcome.reason)
             case TimedOut():
                 return await self._timed_out(attempt, outcome)
@@ -153,7 +153,7 @@ class TurnSettler:
                 return settlement_of(outcome)
         raise AssertionError(f"{outcome} is not an outcome")
 
-    async def _ended(
+    async def _run_end_hooks(
         self, attempt: Attempt, outcome: Ack | Abandon | Nak | Suspend, *, goes_on: bool = False
     ) -> None:
         """Run the hooks for the end of a turn. `goes_on` says that a later turn continues it."""
@@ -243,7 +243,7 @@ class TurnSettler:
             await self._guard_events.breach(work, turn_id, "scheduled_timeout", outcome.reason)
         return settlement_of(Nak(outcome.reason))
 
-    async def _stopped(self, attempt: Attempt, stopped: Stopped) -> Settlement:
+    async def _complete_stopped(self, attempt: Attempt, stopped: Stopped) -> Settlement:
         """Complete a turn that an operator stopped. Its messages are not retried."""
         if await self._has_steps_to_undo(attempt.work):  # the turn that undoes them ends the task
             await self._suspender.record(attempt.work, attempt.turn)
@@ -302,7 +302,7 @@ class TurnSettler:
             return Defer(reason=UNDECIDED)
         if (state.session is not None or state.work) and not stopped:
             goes_on = any(one.result is None for one in completed.inquiries)
-            await self._ended(attempt, outcome, goes_on=goes_on)
+            await self._run_end_hooks(attempt, outcome, goes_on=goes_on)
         notes = await self._completions.record(completed, attempt.work.partition.fence, shown)
         if notes is None:
             return Defer(reason=UNDECIDED)
@@ -327,11 +327,11 @@ class TurnSettler:
     async def _suspend(self, attempt: Attempt, outcome: Suspend) -> Settlement:
         """Open a long run. Replies stay pending until the turn resumes after the run."""
         if attempt.context.state.session is not None:
-            await self._ended(attempt, outcome, goes_on=True)
+            await self._run_end_hooks(attempt, outcome, goes_on=True)
         try:
             settled = await self._suspender.suspend(attempt.work, attempt.turn, outcome)
         except RunTaken as taken:
-            await self._ended(attempt, Unusable(str(taken)))
+            await self._run_end_hooks(attempt, Unusable(str(taken)))
             return await self._abandon(attempt, str(taken))
         if not isinstance(settled, Ack):
             return settlement_of(settled)

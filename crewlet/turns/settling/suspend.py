@@ -26,8 +26,8 @@ from crewlet.turns.runs.runs import Opened
 from crewlet.turns.runs.state_machine import Origin
 from crewlet.turns.services import Services
 
-TRIES: Final = 30
-AGAIN_S: Final = 1.0
+MAX_WRITE_TRIES: Final = 30
+WRITE_RETRY_S: Final = 1.0
 """The writes are retried for about 30 s, as those of a finished turn are."""
 
 UNDECIDED: Final = "could not confirm that the run was opened and its turn recorded"
@@ -90,7 +90,11 @@ class TurnSuspender:
 
         try:
             await retry_until_answered(
-                attempt, StoreUnavailable, tries=TRIES, pause_s=AGAIN_S, on_retry=failed
+                attempt,
+                StoreUnavailable,
+                tries=MAX_WRITE_TRIES,
+                pause_s=WRITE_RETRY_S,
+                on_retry=failed,
             )
         except Fenced:
             log.warning("suspension_fenced", seat=work.seat.handle, turn=turn.turn_id)
@@ -101,7 +105,7 @@ class TurnSuspender:
             failed(error)
             if opened is not None and isinstance(wait, Waits):
                 self._services.runs.waits.doubt(opened.stored.run)
-            await asyncio.sleep(AGAIN_S)  # the same pause before the requeue
+            await asyncio.sleep(WRITE_RETRY_S)  # the same pause before the requeue
             return Defer(reason=UNDECIDED)
         reached("after_complete_before_ack")
         return Ack()

@@ -83,7 +83,7 @@ def test_a_stop_ends_followers_cleanly_and_removes_the_socket(tmp_path: Path):
 def test_a_stop_fails_other_verbs_after_a_grace_period(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr(endpoint_module, "FINISH_S", 0.2)
+    monkeypatch.setattr(endpoint_module, "STOP_WAIT_S", 0.2)
     verbs = Verbs()
     failures: list[CallFailed] = []
 

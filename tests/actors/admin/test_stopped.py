@@ -77,7 +77,7 @@ def test_a_stopped_node_is_reported_while_a_large_request_is_sent(
 def test_a_request_larger_than_the_socket_buffer_arrives_whole(
     node: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr(client_module, "LOOK_S", 0.05)
+    monkeypatch.setattr(client_module, "PROCESS_CHECK_S", 0.05)
     text = "x" * (1 << 20)
     with pytest.raises(CallFailed, match="Expected `int`"):
         list(AdminClient(tmp_path).call("count", {"to": text}))
@@ -115,7 +115,7 @@ def test_a_full_backlog_of_a_stopped_node_is_reported(
 def test_a_running_but_silent_node_times_out(
     node: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr(client_module, "LOOK_S", 0.05)
+    monkeypatch.setattr(client_module, "PROCESS_CHECK_S", 0.05)
     monkeypatch.setattr(client_module, "SILENCE_S", 0.2)
     with pytest.raises(NoAnswer, match=f"{node.pid} did not answer for 0 s"):
         list(AdminClient(tmp_path).call("slow"))

@@ -14,7 +14,7 @@ from actors.delivery import (
     Partition,
     ReceivedMessage,
 )
-from actors.machines.batching import SUSPECT
+from actors.machines.batching import SUSPECT_AFTER_DELIVERIES
 from actors.machines.retry_policy import PROCESS_DIED
 from actors.system import run_virtual
 from crewlet.broker.memory import MemoryBroker
@@ -101,4 +101,6 @@ def test_a_poison_message_is_dead_lettered_and_its_neighbours_run_once(
     assert sorted(text for text in lives.ran if text != POISON) == sorted(
         text for text in texts if text != POISON
     ), "every neighbour exactly once"
-    assert all(lives.counts[text] <= SUSPECT + 1 for text in texts if text != POISON)
+    assert all(
+        lives.counts[text] <= SUSPECT_AFTER_DELIVERIES + 1 for text in texts if text != POISON
+    )

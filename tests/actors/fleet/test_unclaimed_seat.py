@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from actors.fleet.lease import Lease
-from actors.fleet.placement_view import LEFT_S
+from actors.fleet.placement_view import RECHECK_S
 from actors.machines.placement import Board, Moves, fair_shares
 from actors.ports import Unavailable
 from crewlet.testing import run_virtual
@@ -38,7 +38,9 @@ def test_a_seat_left_to_another_node_is_checked_again_before_its_reservation_end
         await fleet.crash("a")
         await asyncio.sleep(TIMING.ttl_s + TIMING.stand_back_s + 1.0)
         first = min(times[0] for times in looked.values())
-        assert [at - first < LEFT_S + 0.1 for at, _ in fleet.table.grants[granted:]] == [True] * 2
+        assert [at - first < RECHECK_S + 0.1 for at, _ in fleet.table.grants[granted:]] == [
+            True
+        ] * 2
         await fleet.stop()
 
     run_virtual(main, seed=1)

@@ -23,7 +23,7 @@ from actors.delivery import (
     Verdict,
 )
 from actors.machines import signals
-from actors.machines.batching import IDLE_WAIT_S, SUSPECT, partitions
+from actors.machines.batching import IDLE_WAIT_S, SUSPECT_AFTER_DELIVERIES, partitions
 from actors.machines.consumer import RESUME, Consumer
 
 BOX = Mailbox("seat.inbox", "seat")
@@ -120,7 +120,7 @@ class Caller:
         self._collected += sound
         if sound and not self.braked:
             self._probing = self._probing and any(
-                (one.delivery.count or 1) > SUSPECT for one in self._collected
+                (one.delivery.count or 1) > SUSPECT_AFTER_DELIVERIES for one in self._collected
             )
         self.delivered += [one.delivery for one in messages]
         self._spoiled += spoiled

@@ -5,7 +5,7 @@ from consumer_caller import FULL, PROBE, SLOW, SWIFT, Caller, received
 
 from actors.delivery import BatchOptions, Defer, Nak, Requeue
 from actors.machines import signals
-from actors.machines.batching import IDLE_WAIT_S, SUSPECT, BatchCollector
+from actors.machines.batching import IDLE_WAIT_S, SUSPECT_AFTER_DELIVERIES, BatchCollector
 from actors.machines.signals import Pull
 
 
@@ -152,13 +152,13 @@ def test_the_surplus_is_requeued_after_the_batch(way: str, caller: Caller) -> No
 @pytest.mark.field("C16")
 def test_a_message_that_may_have_crashed_its_process_runs_alone(caller: Caller) -> None:
     caller.attach()
-    caller.pulled(received(1, count=SUSPECT + 1))
+    caller.pulled(received(1, count=SUSPECT_AFTER_DELIVERIES + 1))
     assert sizes(caller) == [1]
     assert caller.ended()[-1] == PROBE
-    caller.pulled(received(2, count=SUSPECT + 1))
+    caller.pulled(received(2, count=SUSPECT_AFTER_DELIVERIES + 1))
     assert caller.ended()[-1] == PROBE, "and so on, until the mailbox has shown a healthier one"
-    assert caller.pulled(received(3, count=SUSPECT)) == [Pull(19, 0.0)]
-    caller.pulled(received(4, count=SUSPECT + 1))
+    assert caller.pulled(received(3, count=SUSPECT_AFTER_DELIVERIES)) == [Pull(19, 0.0)]
+    caller.pulled(received(4, count=SUSPECT_AFTER_DELIVERIES + 1))
     assert sizes(caller) == [1, 1, 2]
     assert caller.ended()[-1] == FULL
 
@@ -166,7 +166,7 @@ def test_a_message_that_may_have_crashed_its_process_runs_alone(caller: Caller) 
 @pytest.mark.field("C16")
 def test_a_suspect_message_runs_without_the_linger(caller: Caller) -> None:
     caller.attach(SLOW)
-    caller.pulled(received(1, count=SUSPECT + 1))
+    caller.pulled(received(1, count=SUSPECT_AFTER_DELIVERIES + 1))
     assert sizes(caller) == [1]
 
 

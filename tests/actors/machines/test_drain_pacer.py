@@ -4,7 +4,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from actors.machines.pacing import ENDS_S, FIRST, LEAST, MOST, QUICK_S, TAKEN_S, DrainPacer
+from actors.machines.pacing import (
+    ACQUIRE_WAIT_S,
+    FIRST_LIMIT,
+    MAX_LIMIT,
+    MIN_LIMIT,
+    QUICK_HANDOFF_S,
+    RELEASE_WAIT_S,
+    DrainPacer,
+)
 from actors.machines.placement import GiveUp
 
 
@@ -22,26 +30,26 @@ def handles(seats: list[GiveUp]) -> list[str]:
 def test_few_seats_are_unowned_at_a_time_and_an_acquisition_frees_a_slot() -> None:
     pacer = draining(100)
     first = handles(pacer.due(0.0))
-    assert first == [f"s{number}" for number in range(int(FIRST))] and pacer.due(0.0) == []
+    assert first == [f"s{number}" for number in range(int(FIRST_LIMIT))] and pacer.due(0.0) == []
     pacer.released("s0", 0.01)
     assert pacer.due(0.01) == []  # not acquired yet
     pacer.taken("s0", 0.02)
-    assert handles(pacer.due(0.02)) == [f"s{int(FIRST)}"]
+    assert handles(pacer.due(0.02)) == [f"s{int(FIRST_LIMIT)}"]
 
 
 def test_a_running_turn_does_not_block_other_seats() -> None:
     pacer = draining(20)
-    assert len(pacer.due(0.0)) == int(FIRST)
-    assert pacer.next_at() == ENDS_S and pacer.due(ENDS_S - 0.01) == []
-    assert len(pacer.due(ENDS_S)) == int(FIRST)
+    assert len(pacer.due(0.0)) == int(FIRST_LIMIT)
+    assert pacer.next_at() == RELEASE_WAIT_S and pacer.due(RELEASE_WAIT_S - 0.01) == []
+    assert len(pacer.due(RELEASE_WAIT_S)) == int(FIRST_LIMIT)
 
 
 def test_seats_that_are_not_acquired_time_out() -> None:
     pacer = draining(20)
     for seat in pacer.due(0.0):
         pacer.released(seat.handle, 0.1)
-    assert pacer.due(0.1 + TAKEN_S - 0.01) == []
-    assert len(pacer.due(0.1 + TAKEN_S)) == int(LEAST)
+    assert pacer.due(0.1 + ACQUIRE_WAIT_S - 0.01) == []
+    assert len(pacer.due(0.1 + ACQUIRE_WAIT_S)) == int(MIN_LIMIT)
 
 
 def test_a_seat_with_a_message_is_released_ahead_of_its_order() -> None:
@@ -59,12 +67,14 @@ def test_an_empty_plan_stops_the_releases() -> None:
     assert pacer.due(0.02) == [] and pacer.next_at() == float("inf") and pacer.idle
 
 
-@pytest.mark.parametrize(("took_s", "at_last"), [(QUICK_S / 2, MOST), (QUICK_S * 3, LEAST)])
+@pytest.mark.parametrize(
+    ("took_s", "at_last"), [(QUICK_HANDOFF_S / 2, MAX_LIMIT), (QUICK_HANDOFF_S * 3, MIN_LIMIT)]
+)
 def test_the_limit_follows_how_quickly_seats_are_acquired(took_s: float, at_last: float) -> None:
     pacer, now = draining(5000), 0.0
     (first, *out) = handles(pacer.due(now))
     pacer.released(first, now)
-    pacer.taken(first, now + QUICK_S / 4)  # the best time
+    pacer.taken(first, now + QUICK_HANDOFF_S / 4)  # the best time
     for _ in range(100):
         out += handles(pacer.due(now))
         for handle in out:

@@ -261,7 +261,7 @@ class TestCancellation:
     def test_a_turn_that_waits_for_an_overdue_call_is_reported(
         self, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr("crewlet.agents.handlers.overdue.GRACE_S", 0.02)
+        monkeypatch.setattr("crewlet.agents.handlers.overdue.CANCEL_GRACE_S", 0.02)
 
         async def play() -> None:
             release, overdue = threading.Event(), Overdue()

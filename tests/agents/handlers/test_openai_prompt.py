@@ -5,7 +5,7 @@ from handler_turns import a_turn
 from msgspec import structs
 
 from crewlet.agents.builtin_tools import tools_for
-from crewlet.agents.prompt import ASKING, HOW, MOST, input_text, system_text
+from crewlet.agents.prompt import ASKING, HOW, MAX_COLLEAGUES, input_text, system_text
 from crewlet.events.bodies import WorkItem
 from crewlet.turn import SeatView
 
@@ -64,11 +64,11 @@ def test_colleagues_are_listed_with_their_goals() -> None:
 def test_a_large_company_lists_the_nearest_and_allows_any_handle() -> None:
     near = [a_seat(f"s{n}", goal="x" * 1000) for n in range(500)]
     content = system_text(a_turn(), "", near, HOW)
-    assert "- s0 (S0: xxx" in content and f"- s{MOST} " not in content
-    assert content.endswith(f"and {500 - MOST} more, by their handles.")
+    assert "- s0 (S0: xxx" in content and f"- s{MAX_COLLEAGUES} " not in content
+    assert content.endswith(f"and {500 - MAX_COLLEAGUES} more, by their handles.")
     assert len(content) < 7000
     assert "enum" not in tools_for(near)[1]["function"]["parameters"]["properties"]["handle"]
-    exact = near[:MOST]
+    exact = near[:MAX_COLLEAGUES]
     assert not system_text(a_turn(), "", exact, HOW).endswith("handles.")
 
 

@@ -66,7 +66,7 @@ async def of_a_program():
 @pytest.mark.parametrize("connections", [of_a_model, of_a_program])
 def test_idle_and_waiting_connections_are_closed_after_a_sleep(connections, monkeypatch):
     monkeypatch.setenv("no_proxy", "*")
-    monkeypatch.setattr("crewlet.agents.waking_pool.LOOK_S", 0.01)
+    monkeypatch.setattr("crewlet.agents.waking_pool.SLEEP_CHECK_S", 0.01)
 
     async def main():
         server = Server(monkeypatch)

@@ -6,7 +6,7 @@ import pytest
 
 from crewlet.broker.coordination import table as tables
 from crewlet.broker.coordination.store import CONFIG
-from crewlet.broker.coordination.table import TRIES, ChangeResult, Row, StoreTable
+from crewlet.broker.coordination.table import MAX_CHANGE_TRIES, ChangeResult, Row, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow, still_unreadable
 from crewlet.errors import StoreUnavailable
 from tests.broker.coordination.stores import both, run
@@ -82,7 +82,7 @@ def test_too_many_conflicts_raise_store_unavailable(tmp_path):
         spy = Spy(one, get=lambda: two.put(CONFIG, "n", b"0"))
         with pytest.raises(StoreUnavailable, match="config/n has too many"):
             await update(spy)
-        assert spy.calls.count("get") == TRIES
+        assert spy.calls.count("get") == MAX_CHANGE_TRIES
         assert (await one.get(CONFIG, "n")).value == b"0"
 
     run("memory", tmp_path, play)

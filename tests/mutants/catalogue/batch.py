@@ -104,4 +104,4 @@ def keyless_events_share_a_key(patch: Patches) -> None:
 )
 def crashing_message_is_batched(patch: Patches) -> None:
     """A message that crashes the process is batched with others and uses up their deliveries."""
-    patch.set(collection, "SUSPECT", 10**6)
+    patch.set(collection, "SUSPECT_AFTER_DELIVERIES", 10**6)

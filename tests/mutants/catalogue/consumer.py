@@ -41,12 +41,12 @@ def defer_omitted(patch: Patches) -> None:
 @TIER.fault(queue("a_deferral_stops_the_rest"), lines=(84,))
 def rest_is_requeued_in_reverse(patch: Patches) -> None:
     """The unhandled rest of a batch is requeued in reverse, so the newest conversation is first."""
-    undispatched = Consumer._undispatched
+    undispatched = Consumer._give_back_waiting
 
     def backwards(machine: Consumer, reason: str = "let go", free: bool = False) -> Any:
         return undispatched(machine, reason, free)[::-1]
 
-    patch.set(Consumer, "_undispatched", backwards)
+    patch.set(Consumer, "_give_back_waiting", backwards)
 
 
 @TIER.fault(queue("defer_delivery_leaves_the_event_and_stops_consuming"), lines=(39,))

@@ -82,7 +82,7 @@ def m12_defer_by_republish(patch: Patches) -> None:
 @TIER.fault(seeds("S13", "busy", 4), lines=(39, 84))
 def m13_defer_in_reverse(patch: Patches) -> None:
     """Messages are requeued in reverse order."""
-    undispatched, verdicts_of = Consumer._undispatched, Consumer._verdicts_of
+    undispatched, verdicts_of = Consumer._give_back_waiting, Consumer._verdicts_of
 
     def rest(machine: Consumer, reason: str = "let go", free: bool = False) -> Any:
         return undispatched(machine, reason, free)[::-1]
@@ -91,7 +91,7 @@ def m13_defer_in_reverse(patch: Patches) -> None:
         verdicts = verdicts_of(machine, deliveries, outcome)
         return verdicts[::-1] if isinstance(outcome, Defer) else verdicts
 
-    patch.set(Consumer, "_undispatched", rest)
+    patch.set(Consumer, "_give_back_waiting", rest)
     patch.set(Consumer, "_verdicts_of", backwards)
 
 

@@ -30,7 +30,7 @@ def unconfirmed_nak(patch: Patches) -> None:
     async def said(settler: Settler, delivery: Delivery, payload: bytes) -> None:
         settler._connection.send(delivery.receipt, payload)
 
-    patch.set(Settler, "_confirmed", said)
+    patch.set(Settler, "_send_and_confirm", said)
 
 
 @TIER.fault(
@@ -60,7 +60,7 @@ def dead_letter_after_term(patch: Patches) -> None:
 
     async def out_first(settler: Settler, delivery: Delivery, verdict: Any) -> None:
         if isinstance(verdict, Dead):
-            await settler._confirmed(delivery, settle._TERM)
+            await settler._send_and_confirm(delivery, settle._TERM)
         await settled(settler, delivery, verdict)
 
     patch.set(Settler, "settle", out_first)
@@ -87,7 +87,7 @@ def cancelled_fetch_is_not_unsubscribed(patch: Patches) -> None:
     async def leak(
         broker: JetStreamBroker, attachment: Attachment, most: int, wait_s: float
     ) -> Sequence[Delivery]:
-        pull = jetstream._own(attachment)
+        pull = jetstream._as_pull(attachment)
         try:
             return await pull.fetch(most, wait_s)
         except BaseException:
@@ -105,7 +105,7 @@ def release_keeps_the_pull(patch: Patches) -> None:
     """The pull of a released attachment stays at the server and takes new messages."""
 
     async def forget(broker: JetStreamBroker, attachment: Attachment) -> None:
-        pull = jetstream._own(attachment)
+        pull = jetstream._as_pull(attachment)
         pull.released = True
         broker._pulls.discard(pull)
 
@@ -214,7 +214,7 @@ def requeue_goes_behind(patch: Patches) -> None:
 
     async def later(settler: Settler, delivery: Delivery, verdict: Any) -> None:
         if isinstance(verdict, Requeue):
-            await settler._confirmed(delivery, settle._later(0.2))
+            await settler._send_and_confirm(delivery, settle._later(0.2))
         else:
             await settled(settler, delivery, verdict)
 
@@ -233,7 +233,7 @@ async def _by_position(store: DeadLetters, delivery: Delivery, reason: str) -> N
     headers = {**dead_letters._headers(delivery, reason)}
     headers[dead_letters.ID_HEADER] = f"dead-{delivery.position}"
     topic = dead_letters.topics.dead_letter(delivery.mailbox)
-    await store._api.ask(topic, delivery.body, headers=headers, wait_s=dead_letters.STORE_S)
+    await store._api.ask(topic, delivery.body, headers=headers, wait_s=dead_letters.STORE_TIMEOUT_S)
 
 
 @TIER.fault(
@@ -243,4 +243,4 @@ async def _by_position(store: DeadLetters, delivery: Delivery, reason: str) -> N
 )
 def a_replicated_pull_is_unsubscribed(patch: Patches) -> None:
     """A delivery that waits for its majority goes to a reader that has gone."""
-    patch.set(pulls, "MOST_BRIEF", 0)
+    patch.set(pulls, "MAX_BRIEF_PULLS", 0)

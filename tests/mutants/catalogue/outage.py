@@ -113,4 +113,4 @@ def stopped_turn_is_tried_again(patch: Patches) -> None:
     async def failed(run: TurnSettler, attempt: Any, stopped: Any) -> Settlement:
         return Settlement(Nak("stopped"), "nak")
 
-    patch.set(TurnSettler, "_stopped", failed)
+    patch.set(TurnSettler, "_complete_stopped", failed)

@@ -45,7 +45,7 @@ def a_programs_input_is_not_reserved(patch: Patches) -> None:
 )
 def an_unknown_error_is_blamed_on_the_message(patch: Patches) -> None:
     """A disabled account or a wrong argument turns each message into a dead letter."""
-    patch.set(ProgramTurn, "_unexplained", lambda turn, result: "")
+    patch.set(ProgramTurn, "_unexplained_reason", lambda turn, result: "")
 
 
 @TIER.fault(
@@ -83,4 +83,4 @@ def further_instructions_are_not_named(patch: Patches) -> None:
 )
 def the_role_is_only_a_message(patch: Patches) -> None:
     """A summary within the turn drops the role."""
-    patch.set(ProgramTurn, "_lasting", lambda turn, standing: {})
+    patch.set(ProgramTurn, "_lasting_instructions", lambda turn, standing: {})

@@ -122,7 +122,7 @@ def a_crash_counts_against_the_whole_batch(patch: Patches) -> None:
     """The record of attempts counts deliveries whose turns have not begun."""
 
     def record(order: MailboxOrder, now: float) -> list[Attempts]:
-        tried = [(position, order._open[position]) for position in order._tried()]
+        tried = [(position, order._open[position]) for position in order._tried_positions()]
         return [
             Attempts(at, one.deliveries, one.crashes, one.due and max(0.0, one.due - now))
             for at, one in tried

@@ -62,7 +62,7 @@ def listener_fails_the_publish(patch: Patches) -> None:
         for listener in client._listeners:
             listener(topic, event)
 
-    patch.set(Publisher, "_tell", tell)
+    patch.set(Publisher, "_notify_listeners", tell)
 
 
 @TIER.fault(publisher("test_listeners_are_called_after_the_event_is_stored"), lines=(207,))
@@ -73,7 +73,7 @@ def listeners_are_called_too_early(patch: Patches) -> None:
     async def told_first(
         client: Publisher, topic: str, body: bytes, message_id: str, within_s: float
     ) -> Any:
-        client._tell(topic, publishing.decode(body))
+        client._notify_listeners(topic, publishing.decode(body))
         return await until_known(client, topic, body, message_id, within_s)
 
     patch.set(Publisher, "_until_known", told_first)

@@ -59,7 +59,7 @@ def an_answer_ends_with_its_run(patch: Patches) -> None:
 )
 def answer_check_uses_all_deliveries(patch: Patches) -> None:
     """A message becomes a dead letter if its seat's runs cannot be checked on any delivery."""
-    patch.set(answers, "RESERVE", -1)
+    patch.set(answers, "RESERVED_DELIVERIES", -1)
 
 
 @TIER.fault(

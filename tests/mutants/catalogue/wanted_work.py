@@ -41,7 +41,7 @@ def an_equal_file_is_a_rename(patch: Patches) -> None:
 @TIER.fault(f"{SQUASH}::test_work_that_was_not_pushed_moves_to_the_base", lines=(1551,))
 def later_commits_are_dropped(patch: Patches) -> None:
     """Work beyond the merged head is gone when the item goes on."""
-    patch.set(merged.MergedWork, "_picked", lambda self, commit, onto: asyncio.sleep(0, onto))
+    patch.set(merged.MergedWork, "_cherry_pick", lambda self, commit, onto: asyncio.sleep(0, onto))
 
 
 @TIER.fault(

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from crewlet import Node
-from crewlet.broker.jetstream.packs.format import SLOTS
+from crewlet.broker.jetstream.packs.format import POSITIONS_PER_MESSAGE
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
 from crewlet.node.erasure.index import FILE
@@ -111,7 +111,7 @@ def test_pruning_keeps_the_entries_of_all_that_the_broker_has(tmp_path, monkeypa
             await index.catch_up()
             await index.prune()
             assert await index.events(["chat:old"]) == set()
-            assert min(await index.events(["chat:ada"])) >= last + SLOTS
+            assert min(await index.events(["chat:ada"])) >= last + POSITIONS_PER_MESSAGE
             await drop_events(node.broker)
             assert await is_erased_whole(node, "ada")
 

@@ -14,7 +14,7 @@ from crewlet.events import Event, Trace, bodies, decode, phases, types
 from crewlet.storage.event_store.deliveries import masked
 from crewlet.storage.event_store.rows import SEAT_FIELDS, Filter, row_of
 from crewlet.storage.event_store.store import EventStore
-from crewlet.turns.runs.events import said
+from crewlet.turns.runs.events import control_message
 from tests.inbound.test_router import delivery, with_router
 from tests.storage.event_store.samples import NOON, SetClock, event, walk
 
@@ -68,7 +68,7 @@ def test_a_row_says_who_did_what_on_one_line():
     assert (reflected.seat, reflected.turn_id) == ("dev", "t")
     assert row_of(event(types.CONFIG_REVISION_APPLIED, applied=False)).failed
     assert row_of(event(types.RUN_FAILED, turn_id="t")).failed
-    assert row_of(said(types.RUN_FAILED, "r1", "a report, not the end", NOON)) is None
+    assert row_of(control_message(types.RUN_FAILED, "r1", "a report, not the end", NOON)) is None
     wrong = dict.fromkeys(("agent_role", "text", "notification", "woken", "turn", "failed"), 7)
     for name in types.published_types():
         row = row_of(Event.new(name, at=NOON, trace=Trace.root(), body=wrong | {"turn_id": 1}))

@@ -102,7 +102,7 @@ def test_streams_are_restored_only_with_the_leases_that_they_name(tmp_path, lost
     backup.write_manifest(tmp_path, manifest)
     result = CliRunner().invoke(restore, [str(tmp_path), "--data", str(tmp_path / "data")])
     assert result.exit_code == 0 and f"all but KV_crewlet_{lost}" in result.stderr
-    assert (tmp_path / "data" / snapshots.STAGED).exists() == is_staged
+    assert (tmp_path / "data" / snapshots.RESTORE_FOLDER).exists() == is_staged
 
 
 def test_a_damaged_day_of_events_is_named_and_leaves_no_file(tmp_path):

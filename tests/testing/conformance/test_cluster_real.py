@@ -126,7 +126,9 @@ def test_a_reader_gets_a_delivery_that_follows_the_news_of_an_election(
     """The advisory can come after the new leader has taken the pull. The reader's socket is paused
     until it has both, in that order."""
     harness = RealHarness(members, "election")
-    monkeypatch.setattr(pull, "LATE_S", SOON_S)  # so that the pull stays young on a busy machine
+    monkeypatch.setattr(
+        pull, "LATE_MESSAGE_S", SOON_S
+    )  # so that the pull stays young on a busy machine
 
     async def main() -> None:
         box = await seat(harness)

@@ -13,7 +13,7 @@ from crewlet import topics
 from crewlet.broker.coordination.store import LEDGER, Conflict
 from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.memory.client import MemoryClient
-from crewlet.broker.memory.log import HISTORY
+from crewlet.broker.memory.log import MAX_RETAINED
 from crewlet.errors import StoreUnavailable
 from crewlet.testing import run_virtual
 
@@ -273,10 +273,10 @@ def test_history_keeps_the_newest() -> None:
     async def main() -> None:
         client = await started(MemoryBroker())
         topic = topics.event("x")
-        for n in range(HISTORY + 5):
+        for n in range(MAX_RETAINED + 5):
             await client.publish(topic, b"%d" % n, message_id=str(n))
-        kept = await client.recent(topic, HISTORY + 5)
-        assert (kept[0][1], len(kept)) == (b"5", HISTORY)
+        kept = await client.recent(topic, MAX_RETAINED + 5)
+        assert (kept[0][1], len(kept)) == (b"5", MAX_RETAINED)
 
     virtually(main)
 

@@ -154,11 +154,11 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         "a_key_that_fails_merges_nothing",
     ),
     "a listener fails a publish": (
-        _replace(Publisher, "_tell", _tell_and_raise),
+        _replace(Publisher, "_notify_listeners", _tell_and_raise),
         "a_listener_that_fails_prevents_nothing",
     ),
     "no listener is called": (
-        _replace(Publisher, "_tell", lambda self, topic, event: None),
+        _replace(Publisher, "_notify_listeners", lambda self, topic, event: None),
         "a_publish_listener_sees_every_publish",
     ),
     "a stopped queue works on": (

@@ -7,7 +7,7 @@ from runs_bench import Bench, message, on_benches, work_of
 
 from actors.delivery import Ack, Defer, PartialOutcome
 from crewlet.turns.runs.state_machine import RunState
-from crewlet.turns.stages import RESERVE, UNRECORDED, CheckHolds, OfferRunAnswers
+from crewlet.turns.stages import RESERVED_DELIVERIES, UNRECORDED, CheckHolds, OfferRunAnswers
 
 ONE = timedelta(seconds=1)
 
@@ -91,7 +91,7 @@ def test_an_answer_with_five_deliveries_left_becomes_a_turn() -> None:
         await asking(bench)
         answer = message("m1", bench.clock.now() + ONE)
         bench.broker.shelves.down = True
-        last_offer = 25 - RESERVE - 1
+        last_offer = 25 - RESERVED_DELIVERIES - 1
         assert isinstance(
             await OfferRunAnswers(bench.runs)(work_of(answer, count=last_offer)), Defer
         )

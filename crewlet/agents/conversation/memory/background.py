@@ -30,7 +30,7 @@ from crewlet.sources.chats import CHATS
 from crewlet.sources.native import TRACKER, is_native
 from crewlet.turns.contract.turn import Turn
 
-READ_S: Final = 10.0
+READ_TIMEOUT_S: Final = 10.0
 MAX_POST_CHARS: Final = 4000
 SHORT_POST_CHARS: Final = 200
 MAX_THREAD_CHARS: Final = 16_000
@@ -88,7 +88,10 @@ async def rows_before(
     """
     is_first = not state.earlier and {one.id for one in turn.events}.issuperset(state.event_ids)
     if not is_first and _may_lack_comments(turn, state):
-        return [*await _item_again(turn, state, text, threads), *_noted(state, told, Thread())]
+        return [
+            *await _item_again(turn, state, text, threads),
+            *_authorship_notes(state, told, Thread()),
+        ]
     rewritten = await _rewritten(turn, state, text, threads)
     if not any(event.type == types.EXTERNAL_NOTIFICATION for event in turn.events):
         is_chat = turn.conversation.conversation_identity and turn.work_item is None
@@ -102,14 +105,14 @@ async def rows_before(
         thread = await _read(turn, threads)
         missing = NOT_READ if thread is None else _not_sent(turn, description)
     thread = thread or Thread()
-    parts = _about(state, text, description or thread.description)
+    parts = _description_to_add(state, text, description or thread.description)
     read_ids = state.notes.get(READ_UP_TO, "").split()
     if posts := _unread(thread.posts, read_ids):
         parts.append(thread_text(posts))
     elif is_first and turn.events[-1].source in CHATS:
         missing = missing or NO_PAST
     rows = _as_background((part, Metadata()) for part in parts)
-    rows += [*rewritten, *_noted(state, told, thread)]
+    rows += [*rewritten, *_authorship_notes(state, told, thread)]
     if thread.last:
         rows.append(Note(key=READ_UP_TO, text=" ".join([*read_ids, thread.last][-KEPT_READ_IDS:])))
     return [*rows, _missing(missing, stays=is_first)] if missing else rows
@@ -125,7 +128,7 @@ async def _rewritten(
     item = await _read(turn, threads) if orders.has_task(state.notes) else None
     if item is None or not (notices := _edit_notices(state, item)):
         return []
-    about = _about(state, text, item.description)
+    about = _description_to_add(state, text, item.description)
     return [*_as_background((part, Metadata()) for part in about), *notices]
 
 
@@ -146,7 +149,7 @@ def _edit_notices(state: LogState, item: Thread) -> list[Row]:
     return [Said(message=user_message(text, meta)) for text in notices if text not in hints]
 
 
-def _noted(state: LogState, told: Mapping[str, str] | None, item: Thread) -> list[Note]:
+def _authorship_notes(state: LogState, told: Mapping[str, str] | None, item: Thread) -> list[Note]:
     """Return the notes that record which of the item's texts a person has written."""
     return orders.noted(state.notes, orders.with_fields(told, item)) if told else []
 
@@ -179,7 +182,7 @@ async def _item_again(
     if (thread := await _read(turn, threads)) is None:
         return [_missing(NOT_READ, stays=False)]
     others = [post for post in thread.posts if post.by != turn.seat.handle]
-    posts = _lacking(others, state, text)
+    posts = _missing_posts(others, state, text)
     gap = gap_in(state.messages)
     # In a small context, more would cost a summary in each turn.
     room = gap.room if gap and gap.room else MAX_BYTES
@@ -198,7 +201,7 @@ def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str,
     if _lacks(known, title):
         yield f"{TITLED} {title}", Metadata(trusted=True)
     words = orders.words_of(state.notes, orders.TASK, item.description)
-    if _about(state, text, item.description) or _lacks(known, words):
+    if _description_to_add(state, text, item.description) or _lacks(known, words):
         yield f"{ABOUT}\n\n{item.description}", _metadata_for(item.description, words, "a person")
 
 
@@ -236,7 +239,7 @@ def _lacks(known: str, words: str) -> bool:
     return bool(words) and f" {_plain(words)} "[:KNOWN_BY_CHARS] not in f" {known} "
 
 
-def _lacking(posts: Sequence[Post], state: LogState, new: str) -> list[Post]:
+def _missing_posts(posts: Sequence[Post], state: LogState, new: str) -> list[Post]:
     """Return the posts that must be shown again. `new` is the text of the turn's new events.
 
     Those are the posts that the log does not have, and a person's instructions that it has only as
@@ -259,7 +262,7 @@ def _lacking(posts: Sequence[Post], state: LogState, new: str) -> list[Post]:
     return lacking
 
 
-def _about(state: LogState, text: str, description: str) -> list[str]:
+def _description_to_add(state: LogState, text: str, description: str) -> list[str]:
     """Return the description as a text to add, unless the model has it or it was refused."""
     if not description or _has(state, text, description):
         return []
@@ -346,12 +349,12 @@ def _post_text(post: Post, max_chars: int) -> str:
 async def _read(turn: Turn, threads: Sequence[ReadThread]) -> Thread | None:
     """Read the turn's thread. It is empty if no reader knows it, and None if reading fails."""
     try:
-        async with asyncio.timeout(READ_S):
+        async with asyncio.timeout(READ_TIMEOUT_S):
             for read in threads:
                 if (thread := await read(turn)) is not None:
                     return thread
     except (ThreadUnreadable, TimeoutError) as error:
-        why = str(error) or f"no answer within {READ_S:g} s"
+        why = str(error) or f"no answer within {READ_TIMEOUT_S:g} s"
         log.warning("thread_not_read", seat=turn.seat.handle, reason=why)
         return None
     return Thread()

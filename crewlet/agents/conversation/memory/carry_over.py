@@ -1,7 +1,7 @@
 """Builds the row that starts a conversation's next turn, with what it remembers. No I/O.
 
-Recent turns stay "whole", with their tool calls and results. Older ones are reduced to what was
-said, plus a list of their writing calls. Texts older than the retention are dropped.
+Recent turns stay whole, with their tool calls and results. Older ones are reduced to what was said,
+plus a list of their writing calls. Texts older than the retention are dropped.
 
 All that a model keeps of earlier turns is in `Start.previous`. Every reader of the log builds the
 same messages from it. That matters because a compaction's `Replaced.count` is an index into them.
@@ -66,18 +66,18 @@ def next_start(
     is_read_by_model = for_model or state.rounds or SYSTEM in notes
     if not is_read_by_model:
         return row
-    older, last = _parted(state, start)
+    older, last = _split_at_last_turn(state, start)
     # The last turn keeps its calls and results only if a model has answered it, without a refusal.
     is_whole = state.answer is not None and state.rounds > 0 and not state.refused
     if is_whole and _stays_whole(state, start, now) and _is_current(older, since):
         return replace(row, previous=(*older, *last), whole=len(earlier))
-    said = said_in(_lasting(older))
-    last = _lasting(last)
+    dialogue = said_in(_without_renewed(older))
+    last = _without_renewed(last)
     if not is_whole:
-        said = refusals.without_suspects([*said, *said_in_turn(state)], earlier)
+        dialogue = refusals.without_suspects([*dialogue, *said_in_turn(state)], earlier)
         last = []
     listed = earlier[:-1] if is_whole else earlier
-    kept = kept_of(said, room_for(affordable, earlier), since)
+    kept = kept_of(dialogue, room_for(affordable, earlier), since)
     writes = _writes([one for one in listed if one.at >= since], kept)
     return replace(row, previous=(*kept, *writes, *last), whole=len(earlier))
 
@@ -105,10 +105,10 @@ def said_in_turn(state: LogState, *, is_running: bool = False) -> list[Message]:
     """What was said in the log's latest turn, and how it ended."""
     if (start := state.start) is None:
         return []
-    _, last = _parted(state, start)
+    _, last = _split_at_last_turn(state, start)
     if not refusals.may_be_old_text(state.earlier):
-        last = _lasting(last)
-    last = _lasting(refusals.without_refused(last, state.refused))
+        last = _without_renewed(last)
+    last = _without_renewed(refusals.without_refused(last, state.refused))
     if last and state.answer is None:
         last += [] if is_running else [remark(UNFINISHED)]
     elif last and not state.rounds:
@@ -125,7 +125,7 @@ def whole_since(start: Start) -> datetime:
     return first.said_at or start.earlier[-start.whole].at
 
 
-def _parted(state: LogState, start: Start) -> tuple[list[Message], list[Message]]:
+def _split_at_last_turn(state: LogState, start: Start) -> tuple[list[Message], list[Message]]:
     """Split the messages into those of earlier turns and those of the last turn.
 
     Their position is not enough to tell, because a compaction mixes the two. A message that has a
@@ -147,7 +147,7 @@ def _parted(state: LogState, start: Start) -> tuple[list[Message], list[Message]
     return dated(older, start.at), dated(last, start.at)
 
 
-def _lasting(messages: Iterable[Message]) -> list[Message]:
+def _without_renewed(messages: Iterable[Message]) -> list[Message]:
     """Leave out the messages that the node writes anew for each turn."""
     return [one for one in messages if not metadata_of(one).renewed]
 

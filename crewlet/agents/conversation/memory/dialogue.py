@@ -39,18 +39,18 @@ def said_in(messages: Sequence[Message]) -> list[Message]:
     Each message of the seat inherits two things from the message before it: its time, and whether
     it counts as an insider's. The module `kept` uses the latter to choose which messages stay.
     """
-    said: list[Message] = []
+    dialogue: list[Message] = []
     for one in _spoken(messages):
-        before = metadata_of(said[-1]) if said else Metadata()
+        before = metadata_of(dialogue[-1]) if dialogue else Metadata()
         if is_reaction(one) and not metadata_of(one).alone:
             said_at = metadata_of(one).said_at or before.said_at
             one = with_fields(one, said_at=said_at, insiders=is_of_insiders(before))
-        if said and one["role"] == said[-1]["role"] == "assistant":
+        if dialogue and one["role"] == dialogue[-1]["role"] == "assistant":
             # Servers refuse two answers in a row, and the second often only adds to the first.
-            texts = dict.fromkeys([said.pop()["content"], one["content"]])
+            texts = dict.fromkeys([dialogue.pop()["content"], one["content"]])
             one = {**one, "content": "\n\n".join(texts)}
-        said.append(with_fields(one, alone=True))
-    return said
+        dialogue.append(with_fields(one, alone=True))
+    return dialogue
 
 
 def _spoken(messages: Sequence[Message]) -> Iterator[Message]:
@@ -98,11 +98,11 @@ def own_answer(text: str) -> Message:
     return user_message(f"Your answer: {text}", Metadata(own=True)) if text else remark(SILENT)
 
 
-def as_inputs(said: Iterable[Message]) -> list[Message]:
+def as_inputs(dialogue: Iterable[Message]) -> list[Message]:
     """Turn answers into inputs in data tags, where they have no role of their own."""
     return [
         one if one["role"] == "user" else with_fields(own_answer(one["content"]), like=one)
-        for one in said
+        for one in dialogue
     ]
 
 
@@ -142,11 +142,11 @@ def cut_to(message: Message, max_bytes: float) -> Message:
     words = metadata_of(message).words.encode(errors="replace")
     room = len(text) + len(words) - excess
     for_words = min(len(words), room // 2)
-    shorter = {**message, "content": _cut(text, room - for_words)}
-    return with_fields(shorter, words=_cut(words, for_words) if words else "", cut=True)
+    shorter = {**message, "content": _shortened(text, room - for_words)}
+    return with_fields(shorter, words=_shortened(words, for_words) if words else "", cut=True)
 
 
-def _cut(data: bytes, max_bytes: int) -> str:
+def _shortened(data: bytes, max_bytes: int) -> str:
     """Shorten the text to about `max_bytes`: drop its middle, or its end if it has data tags."""
     text = data.decode()
     if len(data) <= max_bytes:

@@ -42,24 +42,24 @@ The messages above that lack an answer were answered in earlier turns. Do not do
 unless a later message calls for it."""
 
 
-def kept_of(said: Sequence[Message], room: int, since: datetime | None = None) -> list[Message]:
-    """Return what stays of `said` in `room` bytes, with a notice where the first part is missing.
+def kept_of(dialogue: Sequence[Message], room: int, since: datetime | None = None) -> list[Message]:
+    """Return what stays of `dialogue` in `room` bytes, with a notice at the first gap.
 
     Nothing from before `since` stays. The rest stays whole until it outgrows the room. From then on
     only the ranked messages stay, even in later turns in which all would fit again; the notice
     remembers that. Otherwise a stream of alerts would fill each request to the bound.
     """
-    metas = list(map(metadata_of, said))
+    metas = list(map(metadata_of, dialogue))
     recent = {
-        index: said[index]
+        index: dialogue[index]
         for index, meta in enumerate(metas)
         if not meta.gap and not (since and meta.said_at and meta.said_at < since)
     }
     outgrown = next((meta.room for meta in metas if meta.room), 0)
     if sum(map(bytes_of, recent.values())) > room:
         outgrown = max(room, 1)
-    chosen = _chosen(recent, room) if outgrown else recent
-    return _with_notice(said, chosen, gap_notice(outgrown))
+    chosen = _choose_by_rank(recent, room) if outgrown else recent
+    return _with_notice(dialogue, chosen, gap_notice(outgrown))
 
 
 def gap_notice(room: int = 0) -> Message:
@@ -76,14 +76,14 @@ def gap_in(messages: Iterable[Message]) -> Metadata | None:
 class _Room:
     """Takes messages by their index, while they fit."""
 
-    def __init__(self, said: Mapping[int, Message], free: int) -> None:
+    def __init__(self, dialogue: Mapping[int, Message], free: int) -> None:
         self.taken: dict[int, Message] = {}
         self.free = free
-        self._said = said
+        self._dialogue = dialogue
 
     def take(self, index: int, max_bytes: float | None = None, *, spare: float = 0) -> bool:
         """Take a message, or more of it, if `spare` bytes stay free. `max_bytes` cuts it."""
-        message = self._said[index]
+        message = self._dialogue[index]
         if max_bytes is not None:
             message = cut_to(message, max(max_bytes, LEAST_BYTES))
         more = bytes_of(message) - self.bytes_taken(index)
@@ -99,22 +99,22 @@ class _Room:
         return bytes_of(self.taken[index]) if index in self.taken else 0
 
 
-def _chosen(said: Mapping[int, Message], size: int) -> dict[int, Message]:
-    """Return the messages that stay in `size` bytes, by their index in `said`.
+def _choose_by_rank(dialogue: Mapping[int, Message], size: int) -> dict[int, Message]:
+    """Return the messages that stay in `size` bytes, by their index in `dialogue`.
 
-    The room is filled rank by rank. Each list has indexes into `said`, the newest first. `inputs`
-    are messages to the seat, and `answers` are responses to them.
+    The room is filled rank by rank. Each list has indexes into `dialogue`, the newest first.
+    `inputs` are messages to the seat, and `answers` are responses to them.
     """
-    metas = {index: metadata_of(said[index]) for index in reversed(list(said))}
-    inputs = [index for index in metas if not is_reaction(said[index])]
+    metas = {index: metadata_of(dialogue[index]) for index in reversed(list(dialogue))}
+    inputs = [index for index in metas if not is_reaction(dialogue[index])]
     running = [index for index in inputs if metas[index].said_at is None]
     first = [index for index in inputs if not metas[index].kind][-1:]
     insiders = [
         index for index in inputs if is_of_insiders(metas[index]) or metas[index].background
     ]
-    answers = [index for index in metas if is_reaction(said[index]) and metas[index].insiders]
+    answers = [index for index in metas if is_reaction(dialogue[index]) and metas[index].insiders]
 
-    room = _Room(said, size)
+    room = _Room(dialogue, size)
     _take_running_turn(room, running, metas)
     _take_latest(room, metas)
     _take_first(room, first)
@@ -183,7 +183,7 @@ def _cause_of(index: int, heard: Sequence[int]) -> int | None:
 
 
 def _with_notice(
-    said: Sequence[Message], chosen: Mapping[int, Message], notice: Message
+    dialogue: Sequence[Message], chosen: Mapping[int, Message], notice: Message
 ) -> list[Message]:
     """Return the chosen messages in order, with the notice where the first one is cut or missing.
 
@@ -192,7 +192,7 @@ def _with_notice(
     kept: list[Message] = []
     gaps: list[int] = []
     has_cause = False  # whether the latest input was kept
-    for index, message in enumerate(said):
+    for index, message in enumerate(dialogue):
         meta = metadata_of(message)
         form = chosen.get(index)  # the message as it is kept, perhaps cut; None if it is left out
         if not is_reaction(message):
@@ -205,24 +205,24 @@ def _with_notice(
             kept.append(form)
     if not gaps:
         return kept
-    if end := _end_of_unanswered(said, kept):
+    if end := _end_of_unanswered(dialogue, kept):
         answered = user_message(ANSWERED, Metadata(kind="hint", gap=True, alone=True))
         kept.insert(max(end, gaps[0]), answered)
     kept.insert(gaps[0], notice)
     return kept
 
 
-def _end_of_unanswered(said: Sequence[Message], kept: Sequence[Message]) -> int:
+def _end_of_unanswered(dialogue: Sequence[Message], kept: Sequence[Message]) -> int:
     """Return the index in `kept` after the last insider's message that lost its answers, or 0.
 
     Such a message looks like an open task, so the notice ANSWERED goes there. A message and its
     answers are matched by `said_at`, which all messages of one turn share.
     """
-    lost = {metadata_of(one).said_at for one in said if is_reaction(one)}
-    for index, message in enumerate(said):
+    lost = {metadata_of(one).said_at for one in dialogue if is_reaction(one)}
+    for index, message in enumerate(dialogue):
         # The messages before such a notice lost their answers in an earlier turn.
         if message["content"] == ANSWERED and metadata_of(message).gap:
-            lost |= {metadata_of(one).said_at for one in said[:index]}
+            lost |= {metadata_of(one).said_at for one in dialogue[:index]}
     lost -= {None, *(metadata_of(one).said_at for one in kept if is_reaction(one))}
     for end in range(len(kept), 0, -1):
         meta = metadata_of(kept[end - 1])

@@ -107,7 +107,7 @@ class LogState:
         self.start = start
         self.earlier = start.earlier if start else ()
         self.notes = dict(start.notes) if start else {}
-        self.messages: list[Message] = _opening(start) if start else []
+        self.messages: list[Message] = _opening_messages(start) if start else []
         self.event_ids: list[str] = []
         self.sent_at: datetime | None = None
         self.is_accepted = False  # a model or a program has begun to work on the turn
@@ -305,7 +305,7 @@ def without_ids(start: Start, ids: Collection[str]) -> Start:
     return replace(start, earlier=tuple(earlier))
 
 
-def _opening(start: Start) -> list[Message]:
+def _opening_messages(start: Start) -> list[Message]:
     """Return the messages with which a turn begins: what is kept of the earlier turns.
 
     The row may lack dates on its messages, which are added here. Earlier turns that it does not

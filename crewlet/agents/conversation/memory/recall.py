@@ -28,11 +28,11 @@ async def stored_text(logs: Transcripts, handle: str, conversation: str) -> str:
             if len(texts) == MAX_TURNS or sum(map(len, texts)) > MAX_CHARS:
                 heading = LATEST
                 break
-            texts.append(as_text(_said(turn.decoded(), is_running=not texts)))
+            texts.append(as_text(_dialogue_of(turn.decoded(), is_running=not texts)))
     return "\n\n".join([heading, *reversed(texts)])
 
 
-def _said(rows: Numbered, *, is_running: bool) -> list[Message]:
+def _dialogue_of(rows: Numbered, *, is_running: bool) -> list[Message]:
     """Return what was said in one turn's rows, without earlier turns and compactions."""
     state = LogState()
     for position, row in rows:

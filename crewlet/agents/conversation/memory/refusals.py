@@ -22,7 +22,7 @@ from crewlet.agents.conversation.rows import Message, TurnSummary
 OF_CONTENT: Final = ("declined", "blocked")
 """The kinds of refusal that object to a text's content: the provider's, and a guardrail's."""
 
-TOLERATED: Final = 3
+TOLERATED_REFUSALS: Final = 3
 """How many refusals of content in a row cast no doubt on older turns.
 
 A person may well send this many messages that are each refused for their own text.
@@ -59,7 +59,7 @@ def without_refused(turn: Sequence[Message], kind: str) -> list[Message]:
 
 def may_be_old_text(turns: Sequence[TurnSummary]) -> bool:
     """Whether one more refusal would also put the blame on texts that were only read again."""
-    return suspect_turns(turns) >= TOLERATED - 1
+    return suspect_turns(turns) >= TOLERATED_REFUSALS - 1
 
 
 def suspect_turns(turns: Sequence[TurnSummary]) -> int:
@@ -73,12 +73,12 @@ def suspect_turns(turns: Sequence[TurnSummary]) -> int:
     in_a_row = list(takewhile(lambda kind: kind not in ("", "too_long"), kinds))
     if len(in_a_row) < 2:
         return 0
-    beyond = sum(kind in OF_CONTENT for kind in in_a_row) - TOLERATED
+    beyond = sum(kind in OF_CONTENT for kind in in_a_row) - TOLERATED_REFUSALS
     older: int = 4 ** (beyond - 1) if beyond > 0 else 0
     return min(len(in_a_row) + older, len(turns))
 
 
-def without_suspects(said: Sequence[Message], turns: Sequence[TurnSummary]) -> list[Message]:
+def without_suspects(dialogue: Sequence[Message], turns: Sequence[TurnSummary]) -> list[Message]:
     """Replace what was said in the `suspect_turns` by a notice.
 
     If all known turns are suspect, older messages are left out too.
@@ -86,7 +86,7 @@ def without_suspects(said: Sequence[Message], turns: Sequence[TurnSummary]) -> l
     count = suspect_turns(turns)
     rest: list[Message] = []
     suspects: list[Message] = []
-    for one in said:
+    for one in dialogue:
         meta = metadata_of(one)
         is_late = count > 0 and (meta.said_at or turns[-1].at) >= turns[-count].at
         is_suspect = (is_late or count == len(turns)) and meta.kind != "hint"

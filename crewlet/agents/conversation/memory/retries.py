@@ -26,7 +26,7 @@ def earlier_writes(
     - `task_sent_at` maps an event id to its time of sending, if the sender has chosen that id.
     """
     by_position: dict[int, Write] = {}
-    for attempt in map(_replayed, attempts):
+    for attempt in map(_state_of, attempts):
         if _is_same_work(attempt, retry, task_sent_at):
             for position, write in attempt.writes.items():
                 # If the model's provider refused a request of that attempt, the arguments may be
@@ -47,7 +47,7 @@ def _is_same_work(attempt: LogState, retry: Events, task_sent_at: Mapping[str, d
     return is_same_turn or not event_ids.isdisjoint(attempt.event_ids)
 
 
-def _replayed(rows: Numbered) -> LogState:
+def _state_of(rows: Numbered) -> LogState:
     """Return the state that a turn's log rows add up to."""
     state = LogState()
     for position, row in rows:

@@ -16,7 +16,7 @@ from crewlet.company import Company
 from crewlet.events.phases import Round
 
 ROUNDS: Final = 10
-SHARE: Final = 0.25
+HISTORY_SHARE: Final = 0.25
 """The share of a turn's limits that the history may use, if it is sent in ROUNDS rounds.
 
 For a seat whose turns have fewer rounds, that number is used.
@@ -35,14 +35,14 @@ async def affordable_bytes(company: Company, handle: str) -> int:
     rounds = min(agent.rounds or ROUNDS, ROUNDS) if has_tools else 1
     fractions = [1.0]
     if agent.max_tokens:
-        fractions.append(SHARE * agent.max_tokens / (rounds * tokens))
+        fractions.append(HISTORY_SHARE * agent.max_tokens / (rounds * tokens))
     if agent.max_cost_usd and model:
         # Priced for a request of a thousand tokens: a very long one may have a higher rate.
         prices = await price_list(model)
         first = prices.cost_usd(Round(input_tokens=1000)) or 0.0
         later = prices.cost_usd(Round(input_tokens=1000, cached_tokens=1000)) or 0.0
         if usd := (first + (rounds - 1) * later) * tokens / 1000:
-            fractions.append(SHARE * agent.max_cost_usd / usd)
+            fractions.append(HISTORY_SHARE * agent.max_cost_usd / usd)
     return int(min(fractions) * MAX_BYTES)
 
 

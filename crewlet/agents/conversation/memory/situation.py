@@ -31,21 +31,21 @@ def news(
     `resumed` says that calls which had waited, such as an approved push, ran after `situation` was
     read. The model is then told that their results are newer.
     """
-    told = latest_by_topic(messages)
-    found = []
-    if told and not _is_due(messages[max(told.values()) :], now):
+    latest = latest_by_topic(messages)
+    hints = []
+    if latest and not _is_due(messages[max(latest.values()) :], now):
         return []
     leads = bool(messages) and is_input(messages[-1])
     for topic, text in situation.items():
-        update = _update(topic, text) if topic in told else text
+        update = _update(topic, text) if topic in latest else text
         caveat = BEFORE_CALLS if resumed and text and topic not in (TIME, ANSWER) else ""
         same = (text, update, text + caveat, update + caveat)
-        if topic in told and messages[told[topic]]["content"] in same:
+        if topic in latest and messages[latest[topic]]["content"] in same:
             continue
         if update:
             meta = Metadata(kind="hint", topic=topic, at=now, leads=leads)
-            found.append(user_message(update + caveat, meta))
-    return found
+            hints.append(user_message(update + caveat, meta))
+    return hints
 
 
 def latest_by_topic(messages: Sequence[Json]) -> dict[str, int]:

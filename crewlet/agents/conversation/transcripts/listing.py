@@ -19,7 +19,7 @@ from crewlet.agents.conversation.transcripts.sweeper import open_logs, open_span
 from crewlet.agents.conversation.transcripts.transcript import SHORT
 from crewlet.broker.coordination.archive import TRANSCRIPTS, newest_first
 
-SEARCHED: Final = 20
+MAX_TURNS_READ_PER_ROW: Final = 20
 """A page of logs ends early after reading this many turns for each row of its limit.
 
 Otherwise one log with very many turns would make the search endless.
@@ -45,7 +45,7 @@ async def logs_page(
     Logs with open rows come first. The others are found by reading the packed turns backwards, and
     a log is listed at its latest turn.
     """
-    recent = await _unpacked(transcripts, handle)
+    recent = await _logs_with_open_rows(transcripts, handle)
     # How many logs with open rows the earlier pages have shown: all, once the cursor is past them.
     skipped = int(cursor[1:]) if cursor.startswith(RECENT) else len(recent) if cursor else 0
     rows = sorted(recent.values(), key=_by_time, reverse=True)[skipped : skipped + limit]
@@ -60,7 +60,9 @@ async def logs_page(
         seen.add(entry.key)
         is_latest_turn = last is not None and last.revision == entry.revision
         searched += 1
-        if (is_latest_turn and len(rows) == limit) or (rows and searched > SEARCHED * limit):
+        if (is_latest_turn and len(rows) == limit) or (
+            rows and searched > MAX_TURNS_READ_PER_ROW * limit
+        ):
             return sorted(rows, key=_by_time, reverse=True), str(
                 store.sequence_of(entry.revision) + 1
             )
@@ -74,7 +76,7 @@ def _by_time(row: LogRow) -> datetime:
     return row.last_turn
 
 
-async def _unpacked(transcripts: Transcripts, handle: str) -> dict[str, LogRow]:
+async def _logs_with_open_rows(transcripts: Transcripts, handle: str) -> dict[str, LogRow]:
     """The logs that have open rows, by key."""
     store = transcripts.keeping.store
     rows = {}

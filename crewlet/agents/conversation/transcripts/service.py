@@ -38,7 +38,7 @@ PACK_AFTER_S: Final = 3.0
 The notes of a posted answer are written after the end, and should be in the same segment.
 """
 
-AT_ONCE: Final = 16
+MAX_CONCURRENT_JOBS: Final = 16
 """How many packings, or how many erasures of packed rows, run at the same time."""
 
 log = structlog.get_logger(__name__)
@@ -186,7 +186,11 @@ class Transcripts:
     async def _pack_due(self) -> None:
         while self._ended:
             now = self._clock.monotonic()
-            due = [key for key, (at, _) in islice(self._ended.items(), AT_ONCE) if at <= now]
+            due = [
+                key
+                for key, (at, _) in islice(self._ended.items(), MAX_CONCURRENT_JOBS)
+                if at <= now
+            ]
             if not due:
                 await asyncio.sleep(PACK_AFTER_S / 3)
             await asyncio.gather(*(self._pack(self._ended.pop(key)[1]) for key in due))
@@ -203,7 +207,7 @@ class Transcripts:
     async def _erase_due(self) -> None:
         while self._erasures:
             now = self._clock.monotonic()
-            due = [one for at, one in islice(self._erasures, AT_ONCE) if at <= now]
+            due = [one for at, one in islice(self._erasures, MAX_CONCURRENT_JOBS) if at <= now]
             if not due:
                 await asyncio.sleep(max(1.0, self._erasures[0][0] - now))
             await asyncio.gather(*map(self._erase, due))

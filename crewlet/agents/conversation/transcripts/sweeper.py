@@ -20,8 +20,8 @@ from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.store import Store
 from crewlet.common.chores import Chore, try_each
 
-FIRST_S: Final = 5.0
-EVERY_S: Final = 300.0
+FIRST_SWEEP_S: Final = 5.0
+SWEEP_EVERY_S: Final = 300.0
 """Open rows that have not changed between two sweeps are packed."""
 
 
@@ -41,7 +41,7 @@ class Sweeper:
         self._node_id = node_id
         self._owner_of = owner_of
         self._seen: dict[str, int] = {}  # the last sweep's result of `open_logs`
-        self.chore = Chore("open-logs", self.sweep, EVERY_S, first_s=FIRST_S)
+        self.chore = Chore("open-logs", self.sweep, SWEEP_EVERY_S, first_s=FIRST_SWEEP_S)
 
     async def sweep(self) -> None:
         keeping = self._transcripts.keeping

@@ -121,8 +121,8 @@ def apply_declared(event: dict[str, Any], whole_reasons: Collection[str]) -> Non
 def _reason_fields(event: dict[str, Any]) -> Iterator[tuple[dict[str, Any], str]]:
     """Yield the object and the key at which the event has its finish reason, in any of the APIs."""
     for name, key in (("choices", "finish_reason"), ("candidates", "finishReason")):
-        if isinstance(found := event.get(name), list) and found and isinstance(found[0], dict):
-            yield found[0], key
+        if isinstance(value := event.get(name), list) and value and isinstance(value[0], dict):
+            yield value[0], key
     for holder in (event, event.get("delta")):
         if isinstance(holder, dict) and "stop_reason" in holder:
             yield holder, "stop_reason"

@@ -49,7 +49,7 @@ def calls_in(text: str, names: Collection[str]) -> list[Json]:
     """
     calls: list[Json] = []
     after = text
-    while (found := _leading_json(_unframed(after))) is not None:
+    while (found := _leading_json(_without_leading_markup(after))) is not None:
         value, after = found
         for one in value if isinstance(value, list) else [value]:
             if not isinstance(one, dict) or str(one.get("name")) not in names:
@@ -58,7 +58,7 @@ def calls_in(text: str, names: Collection[str]) -> list[Json]:
             if not isinstance(arguments, dict | str):
                 return []
             calls.append({"name": one["name"], "arguments": arguments})
-    rest = _unframed(after)
+    rest = _without_leading_markup(after)
     is_example = text.startswith("`") or "\n" not in after.removesuffix(rest)
     return [] if rest and (is_example or _starts_like_call(rest, names)) else calls
 
@@ -91,19 +91,22 @@ def begins_call(start: str, names: Collection[str]) -> bool | None:
         return False
     if len(start) < _CALL_HEAD:
         return None
-    return _starts_like_call(start, names) or _FIRST_KEY.match(_unframed(start)) is not None
+    return (
+        _starts_like_call(start, names)
+        or _FIRST_KEY.match(_without_leading_markup(start)) is not None
+    )
 
 
 def _starts_like_call(text: str, names: Collection[str]) -> bool:
     if text.startswith(_CALL_STARTS):
         return True
-    text = _unframed(text)
+    text = _without_leading_markup(text)
     if named := _NAME_FIRST.match(text) or _LIKE_PYTHON.match(text):
         return named[1] in names
     return bool(names and _FIRST_KEY.match(text) and _NAME.search(text) and _ARGUMENTS.search(text))
 
 
-def _unframed(text: str) -> str:
+def _without_leading_markup(text: str) -> str:
     """Remove the white space, tags and code fences at the start of the text."""
     return _FRAME.sub("", text, count=1)
 

@@ -59,14 +59,14 @@ def object_in(text: bytes) -> Json:
 
     Half characters, invalid UTF-8, `NaN` and text after the object are tolerated.
     """
-    if (found := decoded(text)) is None:
+    if (value := decoded(text)) is None:
         lenient = json.JSONDecoder(strict=False, parse_constant=lambda _: None)
         try:
-            found = lenient.raw_decode(text.decode("utf-8-sig", "replace").lstrip())[0]
+            value = lenient.raw_decode(text.decode("utf-8-sig", "replace").lstrip())[0]
         except ValueError, RecursionError:
             return {}
-    found = found[0] if isinstance(found, list) and found else found
-    return found if isinstance(found, dict) else {}
+    value = value[0] if isinstance(value, list) and value else value
+    return value if isinstance(value, dict) else {}
 
 
 def is_stream(start: bytes) -> bool:

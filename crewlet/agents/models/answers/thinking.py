@@ -49,7 +49,7 @@ class ThinkingFilter:
         self.has_closed = False
         self.was_untagged = False
         self._read: list[str] = []  # the text that is known to have no end of thinking
-        self._held = ""  # the text after it, which may be or begin a closing tag
+        self._held_back = ""  # the text after it, which may be or begin a closing tag
         self._is_tagged: bool | None = None  # whether it began with `<think>`; None until known
         self._mentions = 0
 
@@ -58,9 +58,9 @@ class ThinkingFilter:
         self.was_untagged = False
         if self.has_closed:
             return piece
-        self._held += piece
+        self._held_back += piece
         if self._is_tagged is None:
-            start = self._held.lstrip()
+            start = self._held_back.lstrip()
             if OPEN.startswith(start) and start != OPEN and not is_last:
                 return ""
             self._is_tagged = start.startswith(OPEN)
@@ -68,34 +68,34 @@ class ThinkingFilter:
         if self._find_end(is_last):
             self.has_closed = True
             self.was_untagged = not self._is_tagged
-            return self._held
+            return self._held_back
         return "" if self._is_tagged or self.is_expected else "".join(self._read[first:])
 
     def _find_end(self, is_last: bool) -> bool:
-        """Return whether `_held` has the tag that ends the thinking.
+        """Return whether `_held_back` has the tag that ends the thinking.
 
-        If so, `_held` is left with the text after the tag. If not, it keeps only what needs more
-        input to judge, and the rest moves to `_read`.
+        If so, `_held_back` is left with the text after the tag. If not, it keeps only what needs
+        more input to judge, and the rest moves to `_read`.
         """
-        while self._mentions < MAX_MENTIONS and (at := self._held.find(CLOSE)) >= 0:
+        while self._mentions < MAX_MENTIONS and (at := self._held_back.find(CLOSE)) >= 0:
             self._pass(at)
-            after = self._held[len(CLOSE) : len(CLOSE) + LOOK_AHEAD]
+            after = self._held_back[len(CLOSE) : len(CLOSE) + LOOK_AHEAD]
             if not (self._is_tagged or is_last or len(after) == LOOK_AHEAD):
                 return False
             if self._is_tagged or _ends_thinking("".join(self._read), after):
-                self._held = self._held[len(CLOSE) :]
+                self._held_back = self._held_back[len(CLOSE) :]
                 return True
             self._mentions += 1
             self._pass(len(CLOSE))
-        at = self._held.rfind("<")
-        may_begin_tag = at >= 0 and not is_last and CLOSE.startswith(self._held[at:])
-        self._pass(at if may_begin_tag else len(self._held))
+        at = self._held_back.rfind("<")
+        may_begin_tag = at >= 0 and not is_last and CLOSE.startswith(self._held_back[at:])
+        self._pass(at if may_begin_tag else len(self._held_back))
         return False
 
     def _pass(self, length: int) -> None:
-        """Move the first `length` characters from `_held` to `_read`."""
-        self._read.append(self._held[:length])
-        self._held = self._held[length:]
+        """Move the first `length` characters from `_held_back` to `_read`."""
+        self._read.append(self._held_back[:length])
+        self._held_back = self._held_back[length:]
 
 
 def _ends_thinking(before: str, after: str) -> bool:

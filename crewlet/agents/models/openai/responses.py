@@ -143,13 +143,13 @@ def assembly(listener: Listener) -> _ResponseAssembler:
     return _ResponseAssembler(listener)
 
 
-def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:
+def read_completion(body: Json, settings: Collection[str] = ()) -> Completion | ModelError:
     """Read a response with status 200 as a chat completion."""
-    if found.get("error") and found.get("status") in ("failed", "cancelled"):
-        return error_inside(found["error"], settings)
-    output = found.get("output")
+    if body.get("error") and body.get("status") in ("failed", "cancelled"):
+        return error_inside(body["error"], settings)
+    output = body.get("output")
     if not isinstance(output, list):
-        return no_answer(found, settings)
+        return no_answer(body, settings)
     try:
         items = msgspec.convert(output, list[_Item])
     except msgspec.ValidationError as error:
@@ -165,9 +165,9 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
         ),
         reasoning_items=_passed_back(output, items),
     )
-    counts = found.get("usage")
+    counts = body.get("usage")
     usage = usage_in(counts, "input_tokens", "output_tokens")
-    return Completion((Choice(message, _finish_reason(found)),), usage, reported_cost(counts))
+    return Completion((Choice(message, _finish_reason(body)),), usage, reported_cost(counts))
 
 
 def _answer(items: Sequence[_Item]) -> str:
@@ -196,11 +196,11 @@ def _passed_back(output: Sequence[Json], items: Sequence[_Item]) -> list[Json] |
     return [without(raw, "id") for raw in kept if raw.get("type") != "reasoning"]
 
 
-def _finish_reason(found: Json) -> str:
+def _finish_reason(body: Json) -> str:
     """Return why the response has ended. One that is `incomplete` never counts as whole."""
-    status = str(found.get("status") or "")
+    status = str(body.get("status") or "")
     if status.lower() != "incomplete":
         return status
-    details = found.get("incomplete_details")
+    details = body.get("incomplete_details")
     reason = str((details.get("reason") if isinstance(details, dict) else "") or "length")
     return status if finish_of(reason) == "whole" else reason

@@ -122,7 +122,7 @@ def request(
     """Return the request's fields. Those that are None are not sent."""
     return {
         "model": endpoint.model,
-        "messages": list(_converted(messages, family_of(endpoint.model)[0] == "gemini")),
+        "messages": list(_wire_messages(messages, family_of(endpoint.model)[0] == "gemini")),
         "tools": [one | {"function": fitted(one["function"])} for one in tools] or None,
         "tool_choice": "none" if final else None,
         "stream": endpoint.stream,
@@ -133,7 +133,7 @@ def request(
     }
 
 
-def _converted(messages: Sequence[Json], signs_calls: bool) -> Iterator[Json]:
+def _wire_messages(messages: Sequence[Json], signs_calls: bool) -> Iterator[Json]:
     """Yield the messages as they are sent.
 
     A tool's result cannot have images in this API, so they follow the results in a user message.
@@ -272,25 +272,27 @@ def assembly(listener: Listener) -> _ResponseAssembler:
     return _ResponseAssembler(listener)
 
 
-def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:
+def read_completion(body: Json, settings: Collection[str] = ()) -> Completion | ModelError:
     """Read a response with status 200, which may still hold an error."""
-    if not (choices := found.get("choices")):
-        return no_answer(found, settings)
+    if not (choices := body.get("choices")):
+        return no_answer(body, settings)
     try:
-        choice = msgspec.convert(_stated(choices[0] if type(choices) is list else choices), Choice)
+        choice = msgspec.convert(
+            _without_empty_fields(choices[0] if type(choices) is list else choices), Choice
+        )
     except msgspec.ValidationError as error:
         reason = f"the endpoint's answer is not a chat completion: {cut(str(error))}"
         return ModelError("rejected", reason)
-    choice = structs.replace(choice, finish_reason=reason_in(found) or choice.finish_reason)
+    choice = structs.replace(choice, finish_reason=reason_in(body) or choice.finish_reason)
     is_whole = finish_of(choice.finish_reason) == "whole"
-    if stated := choice.error or (None if is_whole else found.get("error")):
+    if stated := choice.error or (None if is_whole else body.get("error")):
         return error_inside(stated, settings, 502)
-    counts = found.get("usage")
+    counts = body.get("usage")
     usage = usage_in(counts, "prompt_tokens", "completion_tokens")
     return Completion((choice,), usage, reported_cost(counts))
 
 
-def _stated(choice: Any) -> Any:
+def _without_empty_fields(choice: Any) -> Any:
     """Drop a choice's empty fields: servers write an unused one as null, false, 0 or {}.
 
     An empty `reasoning_content` stays, because it has to be passed back.
@@ -298,7 +300,7 @@ def _stated(choice: Any) -> Any:
     if not isinstance(choice, dict):
         return choice
     kept = {key: one for key, one in choice.items() if one or key == "reasoning_content"}
-    return kept | ({"message": _stated(kept["message"])} if "message" in kept else {})
+    return kept | ({"message": _without_empty_fields(kept["message"])} if "message" in kept else {})
 
 
 def usage_in(counts: object, prompt: str, answer: str) -> Usage:
@@ -339,10 +341,10 @@ def _usd(value: Any) -> float | None:
     return float(value) if type(value) in (int, float) and 0 <= value < 1e6 else None
 
 
-def no_answer(found: Json, settings: Collection[str]) -> ModelError:
+def no_answer(body: Json, settings: Collection[str]) -> ModelError:
     """Classify a response that has status 200 and no answer."""
-    if any(map(found.get, ("error", "message", "detail"))):
-        return error_inside(found, settings)
+    if any(map(body.get, ("error", "message", "detail"))):
+        return error_inside(body, settings)
     return ModelError(
         "outage", "the endpoint sent status 200 without an answer", "check `base_url`"
     )

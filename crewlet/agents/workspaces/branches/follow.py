@@ -74,11 +74,11 @@ class Distance(Struct, frozen=True, kw_only=True):
     pull: int = 0
 
 
-def move_of(found: CheckoutState, upstream: Upstream) -> Move:
+def move_of(checkout: CheckoutState, upstream: Upstream) -> Move:
     """Return how the checkout moves to its target. Work that only it has is never dropped."""
-    if found.on != upstream.branch or upstream.target in ("", found.head):
+    if checkout.on != upstream.branch or upstream.target in ("", checkout.head):
         return "stay"
-    if not found.changed and not found.own:
+    if not checkout.changed and not checkout.own:
         return "reset"
     return "fast-forward" if upstream.follows == "pushed" else "stay"
 
@@ -88,40 +88,40 @@ class OwnNote(str):
 
 
 def notes_on(
-    found: CheckoutState, upstream: Upstream, lacks: Distance, *, moved: bool
+    checkout: CheckoutState, upstream: Upstream, lacks: Distance, *, moved: bool
 ) -> Iterator[str]:
     """Yield sentences that tell the turn what it would not expect of its checkout ("It").
 
     `moved` says whether the checkout was just moved to its target.
     """
-    if found.on != upstream.branch:
-        yield f"An earlier turn left it on {found.on}, so it was not updated."
-    yield from map(OwnNote, _on_commits(found, upstream, lacks, moved=moved))
+    if checkout.on != upstream.branch:
+        yield f"An earlier turn left it on {checkout.on}, so it was not updated."
+    yield from map(OwnNote, _on_commits(checkout, upstream, lacks, moved=moved))
 
 
 def _on_commits(
-    found: CheckoutState, upstream: Upstream, lacks: Distance, *, moved: bool
+    checkout: CheckoutState, upstream: Upstream, lacks: Distance, *, moved: bool
 ) -> Iterator[str]:
     remote = f"origin/{upstream.branch}"
     base = f"origin/{upstream.base_name}"
-    before = f"It was at {found.head[:12]} before."
-    if found.deleted and moved:
+    before = f"It was at {checkout.head[:12]} before."
+    if checkout.deleted and moved:
         yield f"{remote} was deleted, as after a merge, so the checkout starts anew. {before}"
-    elif found.deleted:
+    elif checkout.deleted:
         yield f"{remote} was deleted, as after a merge. Rebase the newer work onto {base}."
-    elif found.rewritten:
+    elif checkout.rewritten:
         done = f"The checkout now has the new commits. {before}" if moved else "Keep that change."
         yield f"{remote} was rewritten by a force-push from elsewhere. {done}"
-    elif moved and found.head:
+    elif moved and checkout.head:
         yield f"It was updated to {upstream.target[:12]}, so files may have changed. {before}"
     if lacks.pushed and not upstream.merged:
         commits = counted(lacks.pushed, "commit")
         yield f"It lacks {commits} of {remote}. Merge or rebase before you push; do not force."
     if lacks.base:
         yield f"It is {counted(lacks.base, 'commit')} behind {base}."
-    if found.changed or found.own:
-        work = [counted(found.own, "unpushed commit")] if found.own else []
-        work += ["uncommitted changes"] if found.changed else []
+    if checkout.changed or checkout.own:
+        work = [counted(checkout.own, "unpushed commit")] if checkout.own else []
+        work += ["uncommitted changes"] if checkout.changed else []
         yield f"It has {' and '.join(work)} from earlier."
     if upstream.pull_name:
         yield _pull_note(upstream, lacks)

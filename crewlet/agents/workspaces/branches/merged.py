@@ -92,13 +92,13 @@ class MergedWork(Struct, frozen=True):
             for commit in commits:
                 parents = (await self._git("rev-parse", f"{commit}^@")).split()
                 if len(parents) < 2:
-                    onto = await self._picked(commit, onto)
+                    onto = await self._cherry_pick(commit, onto)
                 elif await self._merged_tree(*parents) != await self._tree_of(commit):
                     return ""  # this merge has edits of its own
             return onto
         return ""
 
-    async def _picked(self, commit: str, onto: str) -> str:
+    async def _cherry_pick(self, commit: str, onto: str) -> str:
         """Cherry-pick a commit onto `onto` without a work tree, and return the new commit.
 
         It merges the commit with a stand-in that has the files of `onto` and the commit's own

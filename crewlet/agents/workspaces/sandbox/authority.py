@@ -36,7 +36,7 @@ def certificate() -> bytes:
         encipher_only=False,
         decipher_only=False,
     )
-    return _signed(_NAME, _KEY, x509.BasicConstraints(ca=True, path_length=0), usage)
+    return _signed_certificate(_NAME, _KEY, x509.BasicConstraints(ca=True, path_length=0), usage)
 
 
 @functools.lru_cache(maxsize=32)
@@ -55,13 +55,13 @@ def server_context(host: str) -> ssl.SSLContext:
     encryption = serialization.BestAvailableEncryption(password)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with NamedTemporaryFile(buffering=0) as file:
-        file.write(_signed(subject, key, x509.SubjectAlternativeName(names)))
+        file.write(_signed_certificate(subject, key, x509.SubjectAlternativeName(names)))
         file.write(key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, encryption))
         context.load_cert_chain(file.name, password=password)
     return context
 
 
-def _signed(
+def _signed_certificate(
     subject: x509.Name, key: ec.EllipticCurvePrivateKey, *extensions: x509.ExtensionType
 ) -> bytes:
     """Return a signed certificate. It can be valid for a century: the key dies with the process."""

@@ -132,7 +132,7 @@ def files_with_passwords() -> list[Path]:
     return [_path(name) for name in ("~/.npmrc", "~/.netrc", _netrc_file(), *with_login)]
 
 
-def _named(variable: str) -> list[str]:
+def _path_in_variable(variable: str) -> list[str]:
     """Return the path in an environment variable as a list of one, or [] if it is not set.
 
     npm also reads its variables in lower case.
@@ -150,27 +150,37 @@ def _of_the_system(name: str) -> list[str]:
 
 def _pip_files() -> list[str]:
     """Return pip's settings files. Here and in the lists below, later files take precedence."""
-    if (named := _named("PIP_CONFIG_FILE")) == [os.devnull]:
+    if (named := _path_in_variable("PIP_CONFIG_FILE")) == [os.devnull]:
         return []
     own = [name for name in named if os.path.exists(name)] or _PIP_FILES  # noqa: PTH110
     return [*_of_the_system("pip/pip.conf"), "/etc/pip.conf", *own]
 
 
 def _uv_files() -> list[str]:
-    return _named("UV_CONFIG_FILE") or ["/etc/uv/uv.toml", *_of_the_system("uv/uv.toml"), _UV_FILE]
+    return _path_in_variable("UV_CONFIG_FILE") or [
+        "/etc/uv/uv.toml",
+        *_of_the_system("uv/uv.toml"),
+        _UV_FILE,
+    ]
 
 
 def _go_files() -> list[str]:
-    return _named("GOENV") or list(_GO_FILES)
+    return _path_in_variable("GOENV") or list(_GO_FILES)
 
 
 def _npm_files() -> list[str]:
     node = shutil.which("node")
-    prefixes = _named("NPM_CONFIG_PREFIX") or (
+    prefixes = _path_in_variable("NPM_CONFIG_PREFIX") or (
         [f"{Path(node).resolve().parent}/.."] if node else []
     )
-    shared = _named("NPM_CONFIG_GLOBALCONFIG") or [f"{prefix}/etc/npmrc" for prefix in prefixes]
-    return [*shared, "~/.config/pnpm/rc", *(_named("NPM_CONFIG_USERCONFIG") or ["~/.npmrc"])]
+    shared = _path_in_variable("NPM_CONFIG_GLOBALCONFIG") or [
+        f"{prefix}/etc/npmrc" for prefix in prefixes
+    ]
+    return [
+        *shared,
+        "~/.config/pnpm/rc",
+        *(_path_in_variable("NPM_CONFIG_USERCONFIG") or ["~/.npmrc"]),
+    ]
 
 
 def _netrc_file() -> str:

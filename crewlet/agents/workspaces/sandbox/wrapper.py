@@ -20,14 +20,14 @@ _PLACEHOLDER: Final = re.compile(r"\{(path|mode|folder|uid|gid)\}")
 
 
 def wrapped(
-    words: Sequence[str],
+    argv: Sequence[str],
     *,
     folder: Path,
     writable: Iterable[Path],
     readable: Iterable[Path],
     hidden: Iterable[Path],
 ) -> list[str]:
-    """Return the wrapper's `words` with placeholders filled in. The sandboxed command follows them.
+    """Return the wrapper's `argv` with placeholders filled in. The sandboxed command follows them.
 
     A word with `{path}` is repeated for each mount: `-v={path}:{path}:{mode}` may give
     `-v=/src:/src:rw`. The wrapper runs outside the sandbox, so it gets the node's variables that an
@@ -47,7 +47,7 @@ def wrapped(
     facts_of_mounts = [facts | {"path": str(path), "mode": mounts[path]} for path in sorted(mounts)]
     variables = (f"{name}={v}" for name, v in os.environ.items() if _OF_THE_ENGINE.fullmatch(name))
     filled = (
-        _filled(w, one) for w in words for one in (facts_of_mounts if "{path}" in w else [facts])
+        _filled(w, one) for w in argv for one in (facts_of_mounts if "{path}" in w else [facts])
     )
     return ["env", "-i", *variables, *filled]
 

@@ -44,16 +44,16 @@ from crewlet.broker.jetstream.wire.api import (
 )
 from crewlet.broker.jetstream.wire.connection import NoResponders
 from crewlet.broker.jetstream.wire.subscription import NatsMessage, Subscriber
-from crewlet.broker.snapshots import PLAN, Plan, file_of
+from crewlet.broker.snapshots import MANIFEST_FILE, RestoreManifest, file_of
 from crewlet.errors import BrokerRefused
 
 MARKER: Final = "CREWLET_RESTORE"
 LOCK_SUBJECT: Final = "crewlet.RESTORE.marker"
 QUESTION: Final = "crewlet.RESTORE.running"
-ASK_S: Final = 1.0
+ASK_TIMEOUT_S: Final = 1.0
 CONSUMER_S: Final = 3.0
-LOOK_S: Final = 0.05
-SAY_S: Final = 5.0
+POLL_S: Final = 0.05
+LOG_EVERY_S: Final = 5.0
 WAIT_S: Final = 20.0
 TRIES: Final = 5
 PIECE_BYTES: Final = 16 * 1024
@@ -76,18 +76,20 @@ class Restore:
         self._api = api
         self._topology = topology
         self._folder = folder
-        self._plan: Plan | None = None
+        self._plan: RestoreManifest | None = None
         self._answering: list[Subscriber] = []
         self._address = f"{QUESTION}.{secrets.token_hex(8)}"
-        self._said = time.monotonic()
+        self._logged_at = time.monotonic()
 
     def announce(self) -> None:
         """If this node has a restore to do, begin to answer other nodes' questions about it.
 
         Call this as soon as the client is connected.
         """
-        if self._folder is not None and (self._folder / PLAN).exists():
-            self._plan = msgspec.json.decode((self._folder / PLAN).read_bytes(), type=Plan)
+        if self._folder is not None and (self._folder / MANIFEST_FILE).exists():
+            self._plan = msgspec.json.decode(
+                (self._folder / MANIFEST_FILE).read_bytes(), type=RestoreManifest
+            )
             subjects = (QUESTION, self._address)
             self._answering = [
                 self._api.connection.add_subscriber(one, self._answer) for one in subjects
@@ -105,7 +107,7 @@ class Restore:
             return
         if await self._begin(self._plan):
             await self._restore_all(self._plan, self._folder)
-        (self._folder / PLAN).unlink()
+        (self._folder / MANIFEST_FILE).unlink()
         await asyncio.to_thread(shutil.rmtree, self._folder)
         for subscriber in self._answering:
             self._api.connection.drop(subscriber)
@@ -114,8 +116,8 @@ class Restore:
     async def wait_for_another(self) -> None:
         """Return when no other node restores."""
         while self._plan is None and await self._is_running():
-            self._say("broker_waits_for_restore", note="keep the restored node running")
-            await asyncio.sleep(ASK_S)
+            self._log_progress("broker_waits_for_restore", note="keep the restored node running")
+            await asyncio.sleep(ASK_TIMEOUT_S)
 
     async def _is_running(self) -> bool:
         """Whether another node is restoring: MARKER exists, or a node answers QUESTION."""
@@ -124,11 +126,11 @@ class Restore:
         if marker is not None or seats is not None:
             return marker is not None
         with contextlib.suppress(Unavailable):
-            await self._api.connection.request(QUESTION, wait_s=ASK_S)
+            await self._api.connection.request(QUESTION, wait_s=ASK_TIMEOUT_S)
             return True
         return False
 
-    async def _begin(self, plan: Plan) -> bool:
+    async def _begin(self, plan: RestoreManifest) -> bool:
         """Lock the restore, waiting while another node has it. Return whether to restore.
 
         False means that another node has done it, or that the broker already has this backup's
@@ -138,7 +140,7 @@ class Restore:
         while True:
             # Read this before the marker. If there is then no marker, none of these streams is from
             # a running restore.
-            filled = await self._filled()
+            filled = await self._streams_with_messages()
             if (marker := await self._info(MARKER)) is None:
                 restored = waited and await self._info(names.AGENT)
                 if restored or not await self._is_empty(plan, filled):
@@ -148,20 +150,22 @@ class Restore:
                 break
             else:
                 waited = True
-                self._say("broker_waits_for_restore", note="keep the restored node running")
-                await asyncio.sleep(ASK_S)
+                self._log_progress(
+                    "broker_waits_for_restore", note="keep the restored node running"
+                )
+                await asyncio.sleep(ASK_TIMEOUT_S)
         for stream in await our_streams(self._api):  # those of a restore that was cut off
             if stream != MARKER:
                 await self._api.call(f"STREAM.DELETE.{stream}", wait_s=WAIT_S)
         return True
 
-    async def _filled(self) -> list[str]:
+    async def _streams_with_messages(self) -> list[str]:
         """Return the names of crewlet's streams that have messages."""
         found = [one async for one in self._api.pages("STREAM.LIST", "streams")]
         filled = (one["config"]["name"] for one in found if one["state"]["messages"])
         return sorted(name for name in filled if name.startswith(OURS))
 
-    async def _is_empty(self, plan: Plan, filled: list[str]) -> bool:
+    async def _is_empty(self, plan: RestoreManifest, filled: list[str]) -> bool:
         """Return True for an empty broker, and False for one that continues the backup's history.
 
         Raises BrokerRefused if it has any other data.
@@ -205,17 +209,17 @@ class Restore:
 
     async def _is_connected(self, address: str) -> bool:
         try:
-            await self._api.connection.request(address, wait_s=ASK_S)
+            await self._api.connection.request(address, wait_s=ASK_TIMEOUT_S)
         except Unavailable as error:  # a slow node still restores
             return not isinstance(error, NoResponders)
         return True
 
-    async def _has_logs(self, plan: Plan) -> bool:
+    async def _has_logs(self, plan: RestoreManifest) -> bool:
         """Whether the broker has one of the backup's state logs, known by its identity."""
         configs = [one["config"] async for one in self._api.pages("STREAM.LIST", "streams")]
         return any(one.get("metadata", {}).get(IDENTITY_KEY) in plan.logs for one in configs)
 
-    async def _restore_all(self, plan: Plan, folder: Path) -> None:
+    async def _restore_all(self, plan: RestoreManifest, folder: Path) -> None:
         # The seats' stream comes last. So a node that finds it, and no marker, knows that all are
         # there.
         for copy in sorted(plan.streams, key=lambda one: one.stream == names.AGENT):
@@ -242,7 +246,7 @@ class Restore:
                 log.warning("broker_restore_repeated", stream=stream, problem=str(error))
                 with contextlib.suppress(ApiError, Unavailable):
                     await self._api.call(f"STREAM.DELETE.{stream}")
-                await asyncio.sleep(ASK_S)
+                await asyncio.sleep(ASK_TIMEOUT_S)
             else:
                 return
 
@@ -251,8 +255,8 @@ class Restore:
         with path.open("rb") as file:
             head = snapshot_file.read(file)
             assert isinstance(head, Head)
-            ours = self._topology.unlimited(stream, "")
-            config = head.config | {key: ours[key] for key in ("num_replicas", "storage")}
+            own_config = self._topology.unlimited(stream, "")
+            config = head.config | {key: own_config[key] for key in ("num_replicas", "storage")}
             if head.by_message:
                 await self._publish_all(config, file, size)
                 return await self._forget(stream, head)
@@ -265,7 +269,9 @@ class Restore:
             while isinstance(frame := snapshot_file.read(file), Chunk):
                 for start in range(0, len(frame.data), PIECE_BYTES):
                     await self._send(inbox, frame.data[start : start + PIECE_BYTES])
-                self._say("broker_restoring", stream=stream, percent=100 * file.tell() // size)
+                self._log_progress(
+                    "broker_restoring", stream=stream, percent=100 * file.tell() // size
+                )
             await self._send(inbox, b"")
             await self._until_replicated(stream, ())
             for name, consumer in head.consumers.items():
@@ -302,7 +308,7 @@ class Restore:
                 headers = self._headers(one)
                 headers.pop(ID_HEADER, None)  # writes that were days apart would look like repeats
                 await self._api.ask(one.subject, one.body, headers=headers)
-            self._say("broker_restoring", stream=stream, percent=100 * file.tell() // size)
+            self._log_progress("broker_restoring", stream=stream, percent=100 * file.tell() // size)
 
     def _headers(self, late: Late) -> dict[str, str]:
         """Return the headers with which a message is published again.
@@ -328,9 +334,9 @@ class Restore:
         deadline = time.monotonic() + CONSUMER_S
         while time.monotonic() < deadline:
             with contextlib.suppress(ApiError, Unavailable):
-                await self._api.call(f"CONSUMER.INFO.{stream}.{name}", wait_s=ASK_S)
+                await self._api.call(f"CONSUMER.INFO.{stream}.{name}", wait_s=ASK_TIMEOUT_S)
                 return
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         request = {"stream_name": stream, "config": config, "action": "create"}
         await self._api.call(f"CONSUMER.CREATE.{stream}.{name}", request)
 
@@ -343,7 +349,7 @@ class Restore:
         deadline = time.monotonic() + WAIT_S
         while verbs:
             with contextlib.suppress(ApiError, Unavailable):
-                cluster = (await self._api.call(verbs[0], wait_s=ASK_S)).get("cluster")
+                cluster = (await self._api.call(verbs[0], wait_s=ASK_TIMEOUT_S)).get("cluster")
                 if cluster is None or cluster.get("leader"):
                     deadline = time.monotonic() + WAIT_S
                     if all(one["current"] for one in (cluster or {}).get("replicas", ())):
@@ -351,8 +357,8 @@ class Restore:
                         continue
             if time.monotonic() > deadline:
                 raise Unavailable(f"the restored stream {stream} has no leader")
-            self._say("broker_restoring", stream=stream, note="its replicas catch up")
-            await asyncio.sleep(LOOK_S)
+            self._log_progress("broker_restoring", stream=stream, note="its replicas catch up")
+            await asyncio.sleep(POLL_S)
 
     async def _send(self, inbox: str, piece: bytes) -> None:
         """Send one piece of a snapshot to the server's subject `inbox`. Raise if it is refused."""
@@ -372,14 +378,14 @@ class Restore:
                 return None
             raise
 
-    def _say(self, event: str, **fields: object) -> None:
-        """Log progress, at most every SAY_S."""
-        if time.monotonic() - self._said >= SAY_S:
-            self._said = time.monotonic()
+    def _log_progress(self, event: str, **fields: object) -> None:
+        """Log progress, at most every LOG_EVERY_S."""
+        if time.monotonic() - self._logged_at >= LOG_EVERY_S:
+            self._logged_at = time.monotonic()
             log.warning(event, **fields)
 
 
-def _leases_copied_at(plan: Plan) -> datetime:
+def _leases_copied_at(plan: RestoreManifest) -> datetime:
     """Return when the leases were copied, which may be minutes before the backup's own time."""
     ends = {copy.stream: copy.at for copy in plan.streams}
     return plan.created - (max(ends.values()) - ends[OWNERSHIP])

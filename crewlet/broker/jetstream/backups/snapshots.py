@@ -75,8 +75,8 @@ def restore_order(stream: str) -> tuple[int, int, str]:
 
 
 async def our_streams(api: Api) -> list[str]:
-    found = [name async for name in api.pages("STREAM.NAMES", "streams")]
-    return sorted((name for name in found if name.startswith(OURS)), key=restore_order)
+    stream_names = [name async for name in api.pages("STREAM.NAMES", "streams")]
+    return sorted((name for name in stream_names if name.startswith(OURS)), key=restore_order)
 
 
 async def snapshot(
@@ -230,7 +230,7 @@ async def _copy_late(
             api.connection.send(subject, msgspec.json.encode(request), inbox)
             while len(late) < LATE_BATCH and not status(message := await _next(heard, stream)):
                 delivered += 1
-                late.append(_late(message, delivered))
+                late.append(_late_frame(message, delivered))
         await _write(path, [one for one in late if not one.subject.startswith(omitted)])
         if status(message) in ("404", "408"):  # the server had no further message
             await api.call(f"CONSUMER.DELETE.{stream}.{name}")
@@ -243,7 +243,7 @@ async def _copy_late(
     raise Unavailable(f"{stream} changes faster than it can be copied; try again later")
 
 
-def _late(message: NatsMessage, number: int) -> Late:
+def _late_frame(message: NatsMessage, number: int) -> Late:
     """Return the frame for a delivery. Raises Unavailable unless it is delivery `number`."""
     receipt = receipts.read(message.reply)
     if receipt is None or receipt.turn != number:
@@ -256,17 +256,17 @@ def _late(message: NatsMessage, number: int) -> Late:
 
 @contextlib.contextmanager
 def _inbox(api: Api) -> Iterator[tuple[str, asyncio.Queue[NatsMessage]]]:
-    heard: asyncio.Queue[NatsMessage] = asyncio.Queue()
-    subscriber = api.connection.add_subscriber(api.connection.new_inbox(), heard.put_nowait)
+    deliveries: asyncio.Queue[NatsMessage] = asyncio.Queue()
+    subscriber = api.connection.add_subscriber(api.connection.new_inbox(), deliveries.put_nowait)
     try:
-        yield subscriber.subject, heard
+        yield subscriber.subject, deliveries
     finally:
         api.connection.drop(subscriber)
 
 
-async def _next(heard: asyncio.Queue[NatsMessage], stream: str) -> NatsMessage:
+async def _next(deliveries: asyncio.Queue[NatsMessage], stream: str) -> NatsMessage:
     try:
         async with asyncio.timeout(SILENCE_S):
-            return await heard.get()
+            return await deliveries.get()
     except TimeoutError:
         raise Unavailable(f"the broker sent nothing of {stream} for {SILENCE_S:g} s") from None

@@ -10,7 +10,7 @@ from actors.tasks import Tasks
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.wire.api import Api, ApiError
 
-KEPT_S: Final = 1.0
+CACHE_S: Final = 1.0
 """How long an answer is used, from the time of its request. So no node packs an event that is
 published this long after a consumer was created."""
 
@@ -29,7 +29,7 @@ class EventConsumers:
         if not self._api.connection.connected:
             return False
         now = time.monotonic()
-        if now > self._asked_at + KEPT_S / 2 and not self._asking:
+        if now > self._asked_at + CACHE_S / 2 and not self._asking:
             self._asked_at = now
             self._asking.start(self._ask(now))
         return now < self._absent_until
@@ -42,4 +42,4 @@ class EventConsumers:
                 names.is_durable(name) or not name.startswith(names.PROBE_PREFIX)
                 for name in answer.get("consumers") or ()
             )
-            self._absent_until = -math.inf if has_one else now + KEPT_S
+            self._absent_until = -math.inf if has_one else now + CACHE_S

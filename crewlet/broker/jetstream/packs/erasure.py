@@ -11,8 +11,13 @@ from actors.failpoints import reached
 from crewlet import topics
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.batch_write import EXPECT, TTL
-from crewlet.broker.jetstream.erasure import AT_ONCE, erase_messages
-from crewlet.broker.jetstream.packs.format import PACKED_AT, SLOTS, encode, members_of
+from crewlet.broker.jetstream.erasure import MAX_CONCURRENT_DELETES, erase_messages
+from crewlet.broker.jetstream.packs.format import (
+    PACKED_AT,
+    POSITIONS_PER_MESSAGE,
+    encode,
+    members_of,
+)
 from crewlet.broker.jetstream.packs.reader import next_remainder
 from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.jetstream.wire.api import Api, StreamMessage, timestamp
@@ -22,10 +27,10 @@ async def erase_events(api: Api, positions: Sequence[int]) -> None:
     """Delete the events at these positions. It may be repeated after any error."""
     slots: dict[int, set[int]] = defaultdict(set)
     for position in positions:
-        slots[position // SLOTS].add(position % SLOTS)
+        slots[position // POSITIONS_PER_MESSAGE].add(position % POSITIONS_PER_MESSAGE)
     await erase_messages(api, names.EVENTS, [one for one in slots if 0 in slots[one]])
     packs = [one for one in slots if 0 not in slots[one]]
-    for some in batched(packs, AT_ONCE, strict=False):
+    for some in batched(packs, MAX_CONCURRENT_DELETES, strict=False):
         await asyncio.gather(*(_erase_from(api, pack, slots[pack]) for pack in some))
 
 

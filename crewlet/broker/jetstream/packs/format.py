@@ -29,7 +29,7 @@ TYPES: Final = (
 
 TOPICS: Final = tuple(map(topics.event, TYPES))
 
-SLOTS: Final = 256
+POSITIONS_PER_MESSAGE: Final = 256
 """The positions of one message. The first is that of an event that is stored alone."""
 
 PACKED_AT: Final = "Crewlet-Packed-At"
@@ -80,7 +80,7 @@ def members_of(subject: str, body: bytes) -> list[Member | None]:
 
 def events_in(message: StreamMessage, sequence: int, pattern: str) -> list[RetainedEvent]:
     """Return the matching events of a message. For a remainder, `sequence` is that of its pack."""
-    first = sequence * SLOTS
+    first = sequence * POSITIONS_PER_MESSAGE
     if not topics.is_pack(message.subject):
         return [RetainedEvent(first, message.subject, message.body)]
     wanted = {topic for topic in TOPICS if matches(pattern, topic)}

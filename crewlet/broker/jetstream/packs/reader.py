@@ -11,15 +11,15 @@ from typing import Final
 
 from crewlet import topics
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.erasure import AT_ONCE
+from crewlet.broker.jetstream.erasure import MAX_CONCURRENT_DELETES
 from crewlet.broker.jetstream.packs.format import (
     PACKED_AT,
-    SLOTS,
+    POSITIONS_PER_MESSAGE,
     RetainedEvent,
     events_in,
     packs_with,
 )
-from crewlet.broker.jetstream.stream_reader import MOST, PAGE, History
+from crewlet.broker.jetstream.stream_reader import MAX_MESSAGES_PER_REPLY, PAGE_SIZE, History
 from crewlet.broker.jetstream.wire.api import Api, StreamMessage, timestamp
 
 USUAL_PACK: Final = 8
@@ -34,11 +34,11 @@ class EventReader:
         self._history = history
 
     async def last(self, pattern: str, most: int) -> list[RetainedEvent]:
-        """Return the newest `most` (MOST at the most) events that match, oldest first."""
+        """Return the newest `most` matching events, oldest first, up to MAX_MESSAGES_PER_REPLY."""
         if (packs := packs_with(pattern)) is None or most <= 0:
             found = await self._history.last(names.EVENTS, pattern, most)
             return [event for one in found for event in events_in(one, one.sequence, pattern)]
-        most = min(most, MOST)
+        most = min(most, MAX_MESSAGES_PER_REPLY)
         enough_alone = await self._history.start_of_last(names.EVENTS, pattern, most)
         count = most // USUAL_PACK + 1
         while True:
@@ -72,7 +72,7 @@ class EventReader:
             messages |= {
                 one.sequence: one for page in pages for one in page if one.sequence <= done
             }
-            async for events in self._unpacked(messages, pattern):
+            async for events in self._event_pages(messages, pattern):
                 yield events
             at = done + 1
 
@@ -80,7 +80,11 @@ class EventReader:
         """Return the bodies of the events at these positions, without those that are gone."""
         wanted = set(positions)
         found: dict[int, bytes] = {}
-        for some in batched(sorted({one // SLOTS for one in wanted}), AT_ONCE, strict=False):
+        for some in batched(
+            sorted({one // POSITIONS_PER_MESSAGE for one in wanted}),
+            MAX_CONCURRENT_DELETES,
+            strict=False,
+        ):
             for events in await asyncio.gather(*map(self._events_of, some)):
                 found |= {one.position: one.body for one in events if one.position in wanted}
         return found
@@ -94,7 +98,7 @@ class EventReader:
         async with aclosing(self._history.since(names.EVENTS, pattern, at)) as pages:
             return await anext(pages, [])
 
-    async def _unpacked(
+    async def _event_pages(
         self, messages: Mapping[int, StreamMessage | None], pattern: str
     ) -> AsyncIterator[list[RetainedEvent]]:
         """Yield the events of these messages in pages. None is a pack with a remainder."""
@@ -103,7 +107,7 @@ class EventReader:
             # The oldest version counts, so that the repeat of an interrupted erasure finds it.
             if message := messages[sequence] or await next_remainder(self._api, sequence, 1):
                 page += events_in(message, sequence, pattern)
-            if len(page) >= PAGE:
+            if len(page) >= PAGE_SIZE:
                 yield page
                 page = []
         if page:

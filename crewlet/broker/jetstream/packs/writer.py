@@ -17,7 +17,7 @@ from actors.tasks import Tasks
 from crewlet.broker.jetstream.packs import format
 from crewlet.broker.jetstream.packs.consumers import EventConsumers
 from crewlet.broker.jetstream.publish import DurablePublisher
-from crewlet.broker.jetstream.streams import DUPLICATES_S
+from crewlet.broker.jetstream.streams import DEDUPE_WINDOW_S
 from crewlet.broker.jetstream.wire.api import Api, as_port_errors
 from crewlet.events.ids import is_local, new_token
 
@@ -46,7 +46,11 @@ class _Pack:
         self.waiters: list[asyncio.Future[Receipt]] = []
 
     def has_room(self) -> bool:
-        return self.is_open and self.size < MAX_BYTES and len(self.members) < format.SLOTS - 1
+        return (
+            self.is_open
+            and self.size < MAX_BYTES
+            and len(self.members) < format.POSITIONS_PER_MESSAGE - 1
+        )
 
     def add(self, topic: str, body: bytes) -> None:
         self.members.append((topic, body))
@@ -73,7 +77,7 @@ class PackWriter:
     async def publish(self, topic: str, body: bytes, id: str, within_s: float) -> Receipt:
         """See `actors.ports.Broker.publish`. Raises ApiError if the server refuses."""
         is_repeat = id in self._sent
-        if (pack := self._sent.get(id)) and time.monotonic() < pack.made_at + DUPLICATES_S:
+        if (pack := self._sent.get(id)) and time.monotonic() < pack.made_at + DEDUPE_WINDOW_S:
             return await self._repeat(pack, within_s)
         if self._is_writing and not is_repeat and self._may_wait(body, id, within_s):
             return await self._add(topic, body, id, within_s)
@@ -130,7 +134,7 @@ class PackWriter:
                 receipt = await self._store(pack, max(0.001, pack.deadline - time.monotonic()))
         except Exception as error:  # each caller raises it
             # The events are needed only as long as a repeat can be recognised.
-            asyncio.get_running_loop().call_later(2 * DUPLICATES_S, pack.members.clear)
+            asyncio.get_running_loop().call_later(2 * DEDUPE_WINDOW_S, pack.members.clear)
             for waiter in _take_waiters(pack):
                 waiter.set_exception(copy.copy(error))
         else:

@@ -24,7 +24,7 @@ from crewlet.broker.jetstream.wire.parser import LARGE_BYTES
 from crewlet.broker.jetstream.wire.silences import ELECTION_S
 from crewlet.broker.jetstream.wire.subscription import NatsMessage, Subscriber, status
 
-BATCH: Final = 1024
+PULL_SIZE: Final = 1024
 """Announcements of one pull. This bounds what is on its way to a slow node: about 250 KiB."""
 
 HEARTBEAT_S: Final = 1.0
@@ -39,7 +39,7 @@ EXPIRY_S: Final = 30
 INACTIVE_S: Final = 30
 """The server deletes the consumer of a client that has not pulled for this long."""
 
-CREATE_S: Final = (1.0, 5.0)
+CREATE_TIMEOUTS_S: Final = (1.0, 5.0)
 """Deadline of the first and of later tries to create a consumer. A cluster may place it on a
 server that has just died; the next try is placed anew."""
 
@@ -59,7 +59,7 @@ class _Consumer:
         self.name = f"{names.ANNOUNCER_PREFIX}{secrets.token_hex(8)}"
         self.subscriber: Subscriber | None = None
         self.delivered = 0  # the number of the last delivery
-        self.batch = BATCH
+        self.batch = PULL_SIZE
         self.left = 0  # deliveries that the open pull may still bring
         self.silent = 0  # checks since the last delivery or heartbeat
 
@@ -96,7 +96,7 @@ class Announcements:
     async def start(self) -> None:
         """Create the first consumer. Raises Unavailable, NotLive or ApiError."""
         if self._timer is None:
-            await self._create(CREATE_S[1])
+            await self._create(CREATE_TIMEOUTS_S[1])
             self._timer = asyncio.get_running_loop().call_later(HEARTBEAT_S, self._check)
 
     def stop(self) -> None:
@@ -149,7 +149,9 @@ class Announcements:
         while self._consumer is None:
             try:
                 if self._connection.connected:
-                    await self._create(min(CREATE_S[0] + failures // 3, CREATE_S[1]))
+                    await self._create(
+                        min(CREATE_TIMEOUTS_S[0] + failures // 3, CREATE_TIMEOUTS_S[1])
+                    )
                     continue
             except NotLive:
                 return
@@ -178,7 +180,9 @@ class Announcements:
         request = {"stream_name": names.AGENT, "action": "create", "config": config}
         verb = f"CONSUMER.CREATE.{names.AGENT}.{consumer.name}"
         accepted = (await self._api.call(verb, request, wait_s))["config"]
-        consumer.batch = min(BATCH, accepted.get("max_batch") or BATCH)  # the server's limit
+        consumer.batch = min(
+            PULL_SIZE, accepted.get("max_batch") or PULL_SIZE
+        )  # the server's limit
         consumer.subscriber = self._connection.add_subscriber(
             self._connection.new_inbox(), lambda message: self._deliver(consumer, message)
         )

@@ -46,10 +46,10 @@ from crewlet.events.ids import new_token
 SETTLED: Final = "Crewlet-Settled"
 NUMBER: Final = "Crewlet-Number"
 
-SAVE_S: Final = 2.0
+SAVE_TIMEOUT_S: Final = 2.0
 """Deadline of a confirmed write of attempts, for which a turn or a hand-off waits."""
 
-AGAIN_S: Final = 0.005
+RETRY_S: Final = 0.005
 
 SHARE_S: Final = 0.25
 """The longest that a turn waits for the answer to an earlier write, before its own is sent."""
@@ -112,10 +112,14 @@ class AttemptRows:
             # In this order, because a part leaves its row only after the own row was written.
             fence = await last_on(self._api, fence_subject(mailbox.topic))
             part = await self._part(mailbox, fence)
-            own = await last_on(self._api, _row_of(mailbox))
-        if fence is not None and part is not None and _is_newer(part, fence, own):
+            own_row = await last_on(self._api, _row_of(mailbox))
+        if fence is not None and part is not None and _is_newer(part, fence, own_row):
             return _decoded(mailbox, part.attempts, part.settled)
-        return ((), None) if own is None else _decoded(mailbox, own.body, own.headers.get(SETTLED))
+        return (
+            ((), None)
+            if own_row is None
+            else _decoded(mailbox, own_row.body, own_row.headers.get(SETTLED))
+        )
 
     async def save(self, mailbox: Mailbox, record: OwnerRecord, stored_by: datetime) -> None:
         """Return once the row is stored, or the mailbox is found to have a later owner."""
@@ -195,7 +199,7 @@ class AttemptRows:
         part = parts.get(mailbox.topic)
         return part if part is not None and part.epoch == _epoch_of(fence) else None
 
-    def _fenced(self, mailbox: Mailbox, row: Row) -> dict[str, str] | None:
+    def _conditional_headers(self, mailbox: Mailbox, row: Row) -> dict[str, str] | None:
         """The row's headers with its condition; None if another owner has the fence."""
         fence = self._fences.get(mailbox, _NO_FENCE)
         if fence.epoch != row.epoch:
@@ -263,7 +267,7 @@ class AttemptRows:
     # -- a mailbox's own row ------------------------------------------------------------
 
     def _send(self, mailbox: Mailbox, row: Row) -> asyncio.Future[NatsMessage] | None:
-        if (headers := self._fenced(mailbox, row)) is None:
+        if (headers := self._conditional_headers(mailbox, row)) is None:
             return None
         on_reply = partial(self._on_reply, mailbox, row)
         if reply := self._start(_row_of(mailbox), row.attempts, headers, on_reply):
@@ -280,7 +284,7 @@ class AttemptRows:
         """Queue a write, and return the future of its reply. None if it cannot be sent now."""
         if self._connection.connected:
             with contextlib.suppress(BrokerError):
-                reply = self._connection.start_request(subject, body, SAVE_S, headers)
+                reply = self._connection.start_request(subject, body, SAVE_TIMEOUT_S, headers)
                 reply.add_done_callback(on_reply)
                 return reply
         return None
@@ -289,8 +293,10 @@ class AttemptRows:
         if (row := self._unconfirmed.get(mailbox)) is None:
             return
         try:
-            if (headers := self._fenced(mailbox, row)) is not None:
-                await self._api.ask(_row_of(mailbox), row.attempts, headers=headers, wait_s=SAVE_S)
+            if (headers := self._conditional_headers(mailbox, row)) is not None:
+                await self._api.ask(
+                    _row_of(mailbox), row.attempts, headers=headers, wait_s=SAVE_TIMEOUT_S
+                )
         except ApiError as error:
             if error.code == WRONG_SEQUENCE:  # there is a later owner, or the fence was lost
                 await self._write_fence(mailbox, row.epoch)
@@ -318,7 +324,7 @@ class AttemptRows:
 
 async def _until_decided(write: Callable[[], Awaitable[None]]) -> None:
     """Repeat a conditional write. A cluster refuses one while another is being replicated."""
-    deadline = time.monotonic() + SAVE_S
+    deadline = time.monotonic() + SAVE_TIMEOUT_S
     with as_port_errors():
         while True:
             try:
@@ -326,7 +332,7 @@ async def _until_decided(write: Callable[[], Awaitable[None]]) -> None:
             except ApiError as error:
                 if error.code not in (WRONG_SEQUENCE, MEETS_ANOTHER) or time.monotonic() > deadline:
                     raise
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_S)
 
 
 async def _no_lease(mailbox: Mailbox, epoch: int) -> bool:
@@ -339,11 +345,11 @@ def _answer_in(reply: asyncio.Future[NatsMessage]) -> Literal["stored", "refused
     return "refused" if b'"error"' in reply.result().data else "stored"
 
 
-def _is_newer(part: Row, fence: StreamMessage, own: StreamMessage | None) -> bool:
+def _is_newer(part: Row, fence: StreamMessage, own_row: StreamMessage | None) -> bool:
     """Whether a part is newer than the own row. Another writer's row is older than the fence."""
-    if own is None or own.headers.get(WRITER) != fence.headers[WRITER]:
+    if own_row is None or own_row.headers.get(WRITER) != fence.headers[WRITER]:
         return True
-    number = own.headers.get(NUMBER, "")
+    number = own_row.headers.get(NUMBER, "")
     return not number.isdigit() or part.number > int(number)
 
 

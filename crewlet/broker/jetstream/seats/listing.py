@@ -10,11 +10,11 @@ from crewlet import topics
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.seats.stream import SeatStream, marked
 from crewlet.broker.jetstream.stream_reader import peek_from
-from crewlet.broker.jetstream.wire.api import WAIT_S, Api
+from crewlet.broker.jetstream.wire.api import CALL_TIMEOUT_S, Api
 from crewlet.broker.port import Waiting
 from crewlet.broker.subjects import mailbox_of
 
-PARALLEL: Final = 64
+MAX_CONCURRENT_REQUESTS: Final = 64
 
 
 async def list_seats(
@@ -39,8 +39,8 @@ async def list_seats(
             filled.append(mailbox)
         else:
             states.append(MailboxState(mailbox, waiting=0, in_flight=0))
-    for start in range(0, len(filled), PARALLEL):
-        some = filled[start : start + PARALLEL]
+    for start in range(0, len(filled), MAX_CONCURRENT_REQUESTS):
+        some = filled[start : start + MAX_CONCURRENT_REQUESTS]
         states += await asyncio.gather(*(_state(stream, one, counts[one.topic]) for one in some))
     return states
 
@@ -73,7 +73,7 @@ async def _state(stream: SeatStream, mailbox: Mailbox, stored: int) -> MailboxSt
     attempts, _ = await stream.rows.load(mailbox)
     tried = [one.position for one in attempts]
     if tried:  # the record may still name messages that have been deleted since
-        oldest = await stream.read(mailbox, 0, 1, leader=False, wait_s=WAIT_S)
+        oldest = await stream.read(mailbox, 0, 1, leader=False, wait_s=CALL_TIMEOUT_S)
         tried = [one for one in tried if oldest and one >= oldest[0].position]
     in_flight = min(stored, len(tried))
     return MailboxState(mailbox, waiting=stored - in_flight, in_flight=in_flight)

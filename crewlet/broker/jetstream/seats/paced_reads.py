@@ -16,10 +16,10 @@ from crewlet.broker.jetstream.wire.silences import NoAnswer
 PAGE_BYTES: Final = 1024 * 1024
 """A read ends with the message that reaches this size."""
 
-AT_ONCE: Final = 24
+MAX_CONCURRENT_READS: Final = 24
 """Most reads under way, so that their pages together stay below the server's limit."""
 
-LONGEST_S: Final = 60.0
+QUEUED_READ_TIMEOUT_S: Final = 60.0
 """Deadline of a read that waits behind large messages."""
 
 Read = Callable[[], Awaitable[Sequence[StreamMessage]]]
@@ -55,13 +55,13 @@ class _StallTimer:
 
 
 class PacedReads:
-    """Reads topics with large messages one at a time, and `AT_ONCE` of the others at a time."""
+    """Reads topics with large messages one at a time, and up to MAX_CONCURRENT_READS others."""
 
     def __init__(self, connection: NatsConnection) -> None:
         self._connection = connection
         self._large: set[str] = set()
         self._one_at_a_time = asyncio.Lock()
-        self._some_at_a_time = asyncio.Semaphore(AT_ONCE)
+        self._some_at_a_time = asyncio.Semaphore(MAX_CONCURRENT_READS)
 
     def expect_large(self, topic: str) -> None:
         self._large.add(topic)

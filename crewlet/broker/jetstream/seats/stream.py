@@ -33,12 +33,12 @@ from crewlet.broker.jetstream.dead_letters import DeadLetters
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.seats.announcements import Announcements
 from crewlet.broker.jetstream.seats.attempt_rows import AttemptRows, SettledRanges
-from crewlet.broker.jetstream.seats.paced_reads import LONGEST_S, PAGE_BYTES, PacedReads
+from crewlet.broker.jetstream.seats.paced_reads import PAGE_BYTES, QUEUED_READ_TIMEOUT_S, PacedReads
 from crewlet.broker.jetstream.stream_reader import History
 from crewlet.broker.jetstream.wire.api import (
+    CALL_TIMEOUT_S,
     MEETS_ANOTHER,
     STREAM_MISSING,
-    WAIT_S,
     WRONG_SEQUENCE,
     Api,
     ApiError,
@@ -49,7 +49,7 @@ from crewlet.broker.jetstream.wire.api import (
 from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.subjects import is_seat_mailbox, mailbox_of
 
-PARALLEL: Final = 64
+MAX_CONCURRENT_REQUESTS: Final = 64
 """Requests of one call that are under way at the same time."""
 
 MARKER_TRIES: Final = 100
@@ -158,7 +158,7 @@ class SeatStream:
         """The position of the first matching message that was stored after `at`."""
         after = (at + timedelta(microseconds=1)).isoformat()
         request = {"start_time": after, "next_by_subj": pattern}
-        newer = await self._reads.read(pattern, lambda: self._from_leader(request), WAIT_S)
+        newer = await self._reads.read(pattern, lambda: self._from_leader(request), CALL_TIMEOUT_S)
         return newer[0].sequence if newer else None
 
     async def _load_index(self, created: str) -> None:
@@ -216,9 +216,11 @@ class SeatStream:
 
     def _index(self, topic: str, digest: str, *, exists: bool) -> None:
         """Note whether the topic's mailbox with this `digest` exists."""
-        own = mailbox_of(topic)
+        seat_mailbox = mailbox_of(topic)
         self._deletions += not exists
-        if own is None or topics.digest(own) != digest:  # the mailbox of another group
+        if (
+            seat_mailbox is None or topics.digest(seat_mailbox) != digest
+        ):  # the mailbox of another group
             digests = self._copied.pop(topic, set())
             if digests := digests | {digest} if exists else digests - {digest}:
                 self._copied[topic] = digests
@@ -337,7 +339,7 @@ class SeatStream:
             if leader and self._replicated:
                 return await self._from_leader({"seq": first, "next_by_subj": topic})
             page, _ = await self._history.page(
-                names.AGENT, topic, first, most, LONGEST_S, PAGE_BYTES
+                names.AGENT, topic, first, most, QUEUED_READ_TIMEOUT_S, PAGE_BYTES
             )
             return page
 
@@ -406,7 +408,7 @@ class SeatStream:
         found = []
         position = 0
         while (first := settled.first_from(position + 1)) is not None:
-            page = await self.read(mailbox, first - 1, 1, leader=True, wait_s=WAIT_S)
+            page = await self.read(mailbox, first - 1, 1, leader=True, wait_s=CALL_TIMEOUT_S)
             if not page:
                 break
             if (position := page[0].position) in settled:
@@ -421,19 +423,21 @@ class SeatStream:
         for digest in await self._copies_of(topic, highest):
             await self._copies.wait_until_copied(digest, highest)
         self._check_index()
-        await self.checked(WAIT_S)  # on a restored broker, the positions may name other messages
+        await self.checked(
+            CALL_TIMEOUT_S
+        )  # on a restored broker, the positions may name other messages
         self._check_index()
         if removal.through:
             await self._purge(topic, removal.through)
-        for start in range(0, len(removal.single), PARALLEL):
+        for start in range(0, len(removal.single), MAX_CONCURRENT_REQUESTS):
             await asyncio.gather(
-                *map(self.delete_message, removal.single[start : start + PARALLEL])
+                *map(self.delete_message, removal.single[start : start + MAX_CONCURRENT_REQUESTS])
             )
 
     async def empty(self, mailbox: Mailbox) -> None:
         """Delete the messages and the attempts of a seat's mailbox."""
         if not (self.announcements.live or self._replicated):
-            await self.announcements.wait_until_live(WAIT_S)
+            await self.announcements.wait_until_live(CALL_TIMEOUT_S)
         if (last := await self._message({"last_by_subj": mailbox.topic})) is not None:
             await self.remove_from(mailbox.topic, Removal(last.sequence, ()))
         await self.rows.delete(mailbox)
@@ -446,8 +450,10 @@ class SeatStream:
         """
         if self.announcements.cursor >= position:
             return set(self._copied.get(topic, ()))
-        own = mailbox_of(topic)
-        return await self.digests(topic) - ({topics.digest(own)} if own else set())
+        seat_mailbox = mailbox_of(topic)
+        return await self.digests(topic) - (
+            {topics.digest(seat_mailbox)} if seat_mailbox else set()
+        )
 
     def _check_index(self) -> None:
         """Raise Unavailable after a reconnect, until `_prepare` has checked the positions.
@@ -485,11 +491,11 @@ class SeatStream:
             return await self._api.call(f"{verb}.{names.AGENT}", request)
 
     async def _from_leader(self, request: dict[str, Any]) -> Sequence[StreamMessage]:
-        one = await self._message(request, LONGEST_S)
+        one = await self._message(request, QUEUED_READ_TIMEOUT_S)
         return [] if one is None else [one]
 
     async def _message(
-        self, request: dict[str, Any], wait_s: float = WAIT_S
+        self, request: dict[str, Any], wait_s: float = CALL_TIMEOUT_S
     ) -> StreamMessage | None:
         with as_port_errors():
             return await self._api.message(names.AGENT, request, wait_s)

@@ -25,7 +25,7 @@ from crewlet.broker.logs import Heard, LogEntry
 
 log = structlog.get_logger(__name__)
 
-PULLS: Final = 2
+OPEN_PULLS: Final = 2
 PULL_RECORDS: Final = 2000
 PULL_BYTES: Final = 14 * 2**20
 """Each pull has room for the largest message, and both stay below a server's `max_pending`."""
@@ -36,7 +36,7 @@ SILENT_CHECKS: Final = 3
 """Checks in a row without any message, after which the consumer counts as lost. Counting checks
 instead of seconds keeps a blocked event loop from looking like a silent server."""
 
-UNUSED_S: Final = 30
+CONSUMER_INACTIVE_S: Final = 30
 """The server deletes a consumer that has had no pull for this long."""
 
 EARLY_PULLS: Final = 40
@@ -59,7 +59,7 @@ def consumer_config(name: str, after: int) -> dict[str, Any]:
         "opt_start_seq": after + 1,
         "ack_policy": "none",
         "replay_policy": "instant",
-        "inactive_threshold": UNUSED_S * SECOND,
+        "inactive_threshold": CONSUMER_INACTIVE_S * SECOND,
         "mem_storage": True,
         "num_replicas": 1,
     }
@@ -68,8 +68,8 @@ def consumer_config(name: str, after: int) -> dict[str, Any]:
 class JetStreamFollower:
     """Implements `crewlet.broker.logs.Follower`. `info` is the reply to creating the consumer.
 
-    `heard(entries, pending)` gets the records after the sequence `after`, in order, and the number
-    still to come. If a record may have been lost, the follower ends and calls `doubt` once.
+    `listener(entries, pending)` gets the records after the sequence `after`, in order, and the
+    number still to come. If a record may have been lost, the follower ends and calls `doubt` once.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class JetStreamFollower:
         connection: NatsConnection,
         info: Mapping[str, Any],
         after: int,
-        heard: Heard,
+        listener: Heard,
         doubt: Callable[[], None],
     ) -> None:
         self.open = True
@@ -85,7 +85,7 @@ class JetStreamFollower:
         self._stream: str = info["stream_name"]
         self._consumer = f"{self._stream}.{info['name']}"
         self._after = after
-        self._heard = heard
+        self._listener = listener
         self._doubt = doubt
         self._request = _pull_request(info["config"])
         self._loop = asyncio.get_running_loop()
@@ -133,7 +133,7 @@ class JetStreamFollower:
                 )
 
     def _pull(self) -> None:
-        while self.open and not (self._paused or self._in_doubt) and len(self._pulls) < PULLS:
+        while self.open and not (self._paused or self._in_doubt) and len(self._pulls) < OPEN_PULLS:
             reply = f"{self._inbox}.{next(self._numbers)}"
             self._pulls[reply] = self._loop.time() + EXPIRY_S + SILENT_CHECKS * HEARTBEAT_S
             try:
@@ -212,7 +212,7 @@ class JetStreamFollower:
         if not self.open:
             return
         try:
-            self._heard(entries, self._pending)
+            self._listener(entries, self._pending)
         except Exception:
             log.exception("state_log_listener_failed", stream=self._stream)
             self._give_up("its listener failed")

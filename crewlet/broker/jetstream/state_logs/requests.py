@@ -10,8 +10,8 @@ from typing import Final
 from actors.ports import BrokerError, TooLarge
 from actors.tasks import Tasks
 from crewlet.broker.jetstream.wire.api import (
-    AGAIN_S,
     MEETS_ANOTHER,
+    RETRY_S,
     STREAM_MISSING,
     WRONG_SEQUENCE,
     ApiError,
@@ -30,7 +30,7 @@ from crewlet.broker.logs import (
 )
 from crewlet.errors import BrokerRefused
 
-SOON_S: Final = 0.002
+FIRST_RETRY_S: Final = 0.002
 """The first pause before a repeat. A write that is being replicated takes about this long."""
 
 _ID_IN_FLIGHT: Final = 10158
@@ -123,7 +123,7 @@ class LogRequests:
             raise LogUnreachable("the node has no connection to the broker")
         loop = asyncio.get_running_loop()
         began = loop.time()
-        pause_s = SOON_S
+        pause_s = FIRST_RETRY_S
         ping = loop.call_later(within_s / 2, self._ping, began, within_s / 2)
         try:
             while True:
@@ -136,19 +136,19 @@ class LogRequests:
                     if not isinstance(error, Unanswered):
                         self._answered_at = max(self._answered_at, sent_at)
                     if loop.time() + pause_s >= began + within_s:
-                        raise self._unconfirmed(stream, began, error) from error
+                        raise self._timeout_error(stream, began, error) from error
                 except TooLarge as error:
                     raise RecordTooLarge(str(error)) from error
                 except BrokerRefused as error:
                     raise LogRefused(str(error)) from error
                 except BrokerError as error:
-                    raise self._unconfirmed(stream, began, error) from error
+                    raise self._timeout_error(stream, began, error) from error
                 await asyncio.sleep(pause_s)
-                pause_s = min(2 * pause_s, random.uniform(*AGAIN_S))  # noqa: S311
+                pause_s = min(2 * pause_s, random.uniform(*RETRY_S))  # noqa: S311
         finally:
             ping.cancel()
 
-    def _unconfirmed(self, stream: str, began: float, error: Exception) -> LogError:
+    def _timeout_error(self, stream: str, began: float, error: Exception) -> LogError:
         """Return NoQuorum if the server has answered anything since `began`, else
         LogUnreachable."""
         if self._connection.connected and self._answered_at >= began:

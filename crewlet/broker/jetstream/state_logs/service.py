@@ -27,11 +27,11 @@ from crewlet.broker.jetstream.state_logs.streams import (
 )
 from crewlet.broker.jetstream.streams import Config, Topology, with_shorter_window
 from crewlet.broker.jetstream.wire.api import (
+    CALL_TIMEOUT_S,
     NOT_YET,
     STREAM_EXISTS,
     STREAM_MISSING,
     SUBJECTS_TAKEN,
-    WAIT_S,
     Api,
     ApiError,
     decoded,
@@ -53,10 +53,10 @@ log = structlog.get_logger(__name__)
 
 EXPECT_HEADER: Final = "Nats-Expected-Last-Subject-Sequence"
 
-CREATE_S: Final = 10.0
-PURGE_S: Final = 30.0
+CREATE_TIMEOUT_S: Final = 10.0
+PURGE_TIMEOUT_S: Final = 30.0
 
-TRY_S: Final = 1.5
+TRY_TIMEOUT_S: Final = 1.5
 """How long one try to get a stream's info or a consumer waits. A cluster drops requests during an
 election, and may place a consumer on a server that has just died."""
 
@@ -87,7 +87,7 @@ class JetStreamLogs:
 
     async def ensure(self, spec: LogSpec) -> LogState:
         state = await self._requests.run(
-            "ensure", spec.stream, partial(self._ensure, spec), CREATE_S
+            "ensure", spec.stream, partial(self._ensure, spec), CREATE_TIMEOUT_S
         )
         self._specs[spec.stream] = spec
         return state
@@ -100,7 +100,7 @@ class JetStreamLogs:
         *,
         expect: int | None = None,
         message_id: str = "",
-        within_s: float = WAIT_S,
+        within_s: float = CALL_TIMEOUT_S,
     ) -> Appended:
         check_append(subject, message_id)
         self._check_record(stream, subject, len(body))
@@ -122,7 +122,7 @@ class JetStreamLogs:
         return await self._requests.run("append", stream, attempt, within_s, append_refusal)
 
     async def follow(
-        self, stream: str, after: int, heard: Heard, doubt: Callable[[], None]
+        self, stream: str, after: int, listener: Heard, doubt: Callable[[], None]
     ) -> JetStreamFollower:
         async def attempt(left_s: float) -> JetStreamFollower:
             name = f"{FOLLOWER_PREFIX}{secrets.token_hex(8)}"
@@ -133,9 +133,9 @@ class JetStreamLogs:
                 if error.code in NOT_YET:
                     raise NotYet(str(error)) from error
                 raise
-            return JetStreamFollower(self._connection, info, after, heard, doubt)
+            return JetStreamFollower(self._connection, info, after, listener, doubt)
 
-        follower = await self._requests.run("follow", stream, attempt, WAIT_S)
+        follower = await self._requests.run("follow", stream, attempt, CALL_TIMEOUT_S)
         self._followers = [one for one in self._followers if one.open] + [follower]
         return follower
 
@@ -153,7 +153,7 @@ class JetStreamLogs:
 
     async def state(self, stream: str) -> LogState:
         return state_of(
-            await self._requests.run("info", stream, partial(self._info, stream), WAIT_S)
+            await self._requests.run("info", stream, partial(self._info, stream), CALL_TIMEOUT_S)
         )
 
     async def purge(self, stream: str, *, below: int, subject: str = "") -> None:
@@ -162,7 +162,7 @@ class JetStreamLogs:
         if below > 1:
             request = {"seq": below, "filter": subject}
             purge = partial(self._api.call, f"STREAM.PURGE.{stream}", request)
-            await self._requests.run("purge", stream, purge, PURGE_S)
+            await self._requests.run("purge", stream, purge, PURGE_TIMEOUT_S)
 
     async def set_capacity(self, stream: str, max_bytes: int) -> None:
         async def attempt(left_s: float) -> None:
@@ -172,7 +172,7 @@ class JetStreamLogs:
                 raise LogRefused(f"the stream {stream} is sealed")
             await self._update(info["config"] | {"max_bytes": max_bytes}, left_s)
 
-        await self._requests.run("resize", stream, attempt, CREATE_S)
+        await self._requests.run("resize", stream, attempt, CREATE_TIMEOUT_S)
 
     def _check_record(self, stream: str, subject: str, size: int) -> None:
         spec = self._specs.get(stream)
@@ -187,18 +187,18 @@ class JetStreamLogs:
     async def _ensure(self, spec: LogSpec, left_s: float) -> LogState:
         """One try of `ensure`: check an existing stream, or create it and raise NotYet to retry."""
         base = self._topology.unlimited(spec.stream, spec.subjects)
-        wanted = log_config(base, spec, spec.max_bytes, secrets.token_hex(16))
+        desired = log_config(base, spec, spec.max_bytes, secrets.token_hex(16))
         try:
             info = await self._info(spec.stream, left_s)
         except ApiError as error:
             if error.code != STREAM_MISSING:
                 raise
-            await self._create(spec, wanted, left_s)
+            await self._create(spec, desired, left_s)
             raise NotYet("the stream is being created") from None
         present = info["config"]
-        check_config(wanted, present)
-        if 0 < present["max_msg_size"] < wanted["max_msg_size"] and not present.get("sealed"):
-            await self._update(present | {"max_msg_size": wanted["max_msg_size"]}, left_s)
+        check_config(desired, present)
+        if 0 < present["max_msg_size"] < desired["max_msg_size"] and not present.get("sealed"):
+            await self._update(present | {"max_msg_size": desired["max_msg_size"]}, left_s)
         return state_of(info)
 
     async def _create(self, spec: LogSpec, config: Config, left_s: float) -> None:
@@ -217,7 +217,7 @@ class JetStreamLogs:
                 elif len(sizes) > 1 and _lacks_room(error):
                     del sizes[0]
                 else:
-                    raise _not_created(spec, sizes[0], error) from error
+                    raise _creation_error(spec, sizes[0], error) from error
         log.info("broker_stream_made", stream=spec.stream)
         if sizes[0] < spec.max_bytes:
             log.warning(
@@ -243,11 +243,11 @@ class JetStreamLogs:
         An append finds no responder both then and during an election. This tells the two apart.
         """
         with contextlib.suppress(NotYet, Unavailable):
-            await self._info(stream, min(left_s, TRY_S / 3))
+            await self._info(stream, min(left_s, TRY_TIMEOUT_S / 3))
 
     async def _entry(self, stream: str, question: Mapping[str, Any]) -> LogEntry | None:
         read = partial(self._api.message, stream, question)
-        stored = await self._requests.run("read", stream, read, WAIT_S)
+        stored = await self._requests.run("read", stream, read, CALL_TIMEOUT_S)
         if stored is None:
             return None
         at_us = (stored.at - _1970) // _MICROSECOND
@@ -257,14 +257,14 @@ class JetStreamLogs:
     async def _try(
         self, verb: str, body: Mapping[str, Any] | None, left_s: float
     ) -> dict[str, Any]:
-        """Send a request that is safe to repeat. Raises Unanswered after TRY_S, to be tried again.
+        """Send a request that is safe to repeat. Raises Unanswered after TRY_TIMEOUT_S.
 
         If too little time is left for another try, this one waits for all of `left_s`.
         """
-        if left_s < 1.5 * TRY_S:
+        if left_s < 1.5 * TRY_TIMEOUT_S:
             return await self._api.call(verb, body, left_s)
         try:
-            return await self._api.call(verb, body, TRY_S)
+            return await self._api.call(verb, body, TRY_TIMEOUT_S)
         except Unavailable as error:
             raise Unanswered(str(error)) from error
 
@@ -273,7 +273,7 @@ def _lacks_room(error: ApiError) -> bool:
     return any(words in str(error) for words in _NO_ROOM)
 
 
-def _not_created(spec: LogSpec, max_bytes: int, error: ApiError) -> Exception:
+def _creation_error(spec: LogSpec, max_bytes: int, error: ApiError) -> Exception:
     """Return the exception for a refused creation: NotYet if a retry may help, else LogRefused."""
     head = f"the stream {spec.stream} could not be created"
     if _lacks_room(error):

@@ -21,7 +21,7 @@ from actors.ports import Unavailable
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
 from crewlet.broker.jetstream.streams import MAX_DELIVER
-from crewlet.broker.jetstream.wire.api import WAIT_S, Api
+from crewlet.broker.jetstream.wire.api import CALL_TIMEOUT_S, Api
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
 
 NAKED: Final = "$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED"
@@ -134,7 +134,7 @@ class OldDurables:
         try:
             await self._hand_back(durable, candidates)
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(complete.wait(), WAIT_S)
+                await asyncio.wait_for(complete.wait(), CALL_TIMEOUT_S)
         finally:
             self._connection.drop(subscriber)
         now = await self.refresh(durable)
@@ -172,7 +172,7 @@ class OldDurables:
         for position in positions:
             receipt = receipts.write(names.AGENT, durable.name, position, durable.deliveries)
             try:
-                await self._connection.request(receipt, receipts.HAND_BACK, wait_s=WAIT_S)
+                await self._connection.request(receipt, receipts.HAND_BACK, wait_s=CALL_TIMEOUT_S)
             except Unavailable:
                 await self.refresh(durable)  # a deleted durable does not answer
                 raise
@@ -195,7 +195,7 @@ class OldDurables:
         try:
             self._connection.send(subject, request, subscriber.subject)
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(ended.wait(), WAIT_S)
+                await asyncio.wait_for(ended.wait(), CALL_TIMEOUT_S)
         finally:
             self._connection.drop(subscriber)
         return received

@@ -61,7 +61,7 @@ UNFINISHED: Final = "1"
 
 FINISHED: Final = "2"
 
-PARALLEL: Final = 32
+MAX_CONCURRENT_REQUESTS: Final = 32
 LOG_EVERY_S: Final = 5.0
 RETRY_S: Final = 0.25
 GIVE_UP_S: Final = 30.0
@@ -97,7 +97,7 @@ class Format1Migration:
         Raises NodeRefused, BrokerRefused, or Unavailable; a later call continues the work."""
         began = time.monotonic()
         migrated = False
-        while (info := await self._unmigrated()) is not None:
+        while (info := await self._info_if_format_1()) is not None:
             migrated = True
             try:
                 await self._advance(info)
@@ -108,7 +108,7 @@ class Format1Migration:
         if migrated:
             log.warning("mailboxes_migrated", took_s=round(time.monotonic() - began, 1))
 
-    async def _unmigrated(self) -> dict[str, Any] | None:
+    async def _info_if_format_1(self) -> dict[str, Any] | None:
         """The stream's info, if its format is 1."""
         try:
             info = await self._api.call(f"STREAM.INFO.{names.AGENT}")
@@ -134,12 +134,12 @@ class Format1Migration:
             # a restart it replays deletions of consumers before updates of streams.
             await wait_until_applied(self._api, names.AGENT, present["num_replicas"])
             await self._replace(durables)
-        elif (current := await self._unmigrated()) is not None:
+        elif (current := await self._info_if_format_1()) is not None:
             reached("migration_before_format")
             await self._update(current["config"], FINISHED)
 
     async def _change_retention(self, mailboxes: int) -> None:
-        info = await self._unmigrated()  # the checks before this may have taken a lease's TTL
+        info = await self._info_if_format_1()  # the checks before this may have taken a lease's TTL
         if info is None or info["config"]["retention"] != "interest":
             return
         check_replicas(info, info["config"]["num_replicas"])
@@ -153,8 +153,8 @@ class Format1Migration:
 
     def _config(self, present: Config, stored_format: str) -> Config:
         """The configuration of format 2, with the operator's other settings."""
-        wanted = self._topology.seats()
-        changed = {field: wanted[field] for field in ("subjects", "retention", "allow_direct")}
+        desired = self._topology.seats()
+        changed = {field: desired[field] for field in ("subjects", "retention", "allow_direct")}
         metadata = (present.get("metadata") or {}) | {FORMAT_KEY: stored_format}
         return present | changed | {"metadata": metadata}
 
@@ -181,7 +181,9 @@ class Format1Migration:
                 reached("migration_after_copy")
                 others.append(durable)
         if own is None:
-            await self._delete_messages(await self._unowned(listed[0].mailbox.topic), others)
+            await self._delete_messages(
+                await self._unowned_messages(listed[0].mailbox.topic), others
+            )
             return
         delivered = await self._old.stored(own.mailbox.topic, own.delivered)
         if not delivered or await self._made_after_marker(own):
@@ -199,7 +201,7 @@ class Format1Migration:
         marker = await self._api.message(names.AGENT, request)
         return marker is None or marker.sequence < durable.start
 
-    async def _unowned(self, topic: str) -> Sequence[int]:
+    async def _unowned_messages(self, topic: str) -> Sequence[int]:
         """The topic's messages if it has no seat's mailbox. They are listed before the marker is
         read, so none of them belongs to a mailbox that is made later."""
         stored = await self._old.stored(topic, await self._topology.last_sequence(names.AGENT))
@@ -208,8 +210,8 @@ class Format1Migration:
 
     async def _delete_messages(self, positions: Sequence[int], others: Sequence[Durable]) -> None:
         """Delete each message once the other groups' copies have stored it."""
-        for start in range(0, len(positions), PARALLEL):
-            some = positions[start : start + PARALLEL]
+        for start in range(0, len(positions), MAX_CONCURRENT_REQUESTS):
+            some = positions[start : start + MAX_CONCURRENT_REQUESTS]
             for other in others:
                 await self._wait_until_copied(other, some[-1])
             await asyncio.gather(*map(self._seats.delete_message, some))
@@ -286,8 +288,8 @@ async def _each[T, R](step: str, items: Sequence[T], work: Callable[[T], Awaitab
     queued, so an unbroken flow of deletions would make the requests of other nodes time out."""
     results: list[R] = []
     log_at = time.monotonic() + LOG_EVERY_S
-    for start in range(0, len(items), PARALLEL):
-        some = items[start : start + PARALLEL]
+    for start in range(0, len(items), MAX_CONCURRENT_REQUESTS):
+        some = items[start : start + MAX_CONCURRENT_REQUESTS]
         tasks = [asyncio.create_task(_with_retries(work, item)) for item in some]
         batch = asyncio.gather(*tasks)
         try:

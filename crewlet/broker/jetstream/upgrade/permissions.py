@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from crewlet.broker.coordination.store import Bucket
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.wire.api import WAIT_S, Api, ApiError
+from crewlet.broker.jetstream.wire.api import CALL_TIMEOUT_S, Api, ApiError
 from crewlet.errors import BrokerRefused
 
 _NO_STREAM: Final = {"name": "not.a.name"}
@@ -33,7 +33,9 @@ async def check_permissions(
     answers = [asyncio.create_task(_ask(api, verb, body)) for verb, body in probes.items()]
     try:
         await asyncio.sleep(0)  # each task sends its request
-        await api.connection.barrier(WAIT_S)  # a round trip, after which all denials have arrived
+        await api.connection.barrier(
+            CALL_TIMEOUT_S
+        )  # a round trip, after which all denials have arrived
         if missing := api.connection.denied(f"$JS.API.{verb}" for verb in probes):
             raise BrokerRefused(
                 "the broker's data must be migrated, and this NATS user may not publish to "

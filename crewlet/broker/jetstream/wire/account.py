@@ -72,13 +72,13 @@ def read_account(info: Mapping[str, Any], replicas: int) -> Account:
 
 def duplicate_limit_s(refusal: Exception) -> float | None:
     """The server's longest duplicate window, if the text of `refusal` names it."""
-    found = _DUPLICATE_LIMIT.search(str(refusal))
-    if found is None:
+    matched = _DUPLICATE_LIMIT.search(str(refusal))
+    if matched is None:
         return None
-    return sum(float(number) * _UNIT_S[unit] for number, unit in _DURATION.findall(found[1]))
+    return sum(float(number) * _UNIT_S[unit] for number, unit in _DURATION.findall(matched[1]))
 
 
 def ack_limit(refusal: Exception) -> int | None:
     """The server's largest `max_ack_pending`, if the text of `refusal` names it."""
-    found = _ACK_LIMIT.search(str(refusal))
-    return None if found is None else int(found[1])
+    matched = _ACK_LIMIT.search(str(refusal))
+    return None if matched is None else int(matched[1])

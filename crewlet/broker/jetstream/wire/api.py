@@ -18,10 +18,10 @@ from crewlet.broker.jetstream.wire.group_commit import GroupCommit
 from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage, read_headers
 
-WAIT_S: Final = 5.0
+CALL_TIMEOUT_S: Final = 5.0
 """The deadline of a call: longer than a step-down of a leader (0.5 s), shorter than a lease."""
 
-AGAIN_S: Final = (0.02, 0.08)
+RETRY_S: Final = (0.02, 0.08)
 
 WRONG_SEQUENCE: Final = 10071
 MEETS_ANOTHER: Final = 10164
@@ -90,7 +90,7 @@ class Api:
         return self._connection
 
     async def call(
-        self, verb: str, body: Mapping[str, Any] | None = None, wait_s: float = WAIT_S
+        self, verb: str, body: Mapping[str, Any] | None = None, wait_s: float = CALL_TIMEOUT_S
     ) -> dict[str, Any]:
         """The reply to `$JS.API.<verb>`; of a paged reply, the first page."""
         data = msgspec.json.encode(body) if body else b""
@@ -102,7 +102,7 @@ class Api:
         body: bytes,
         *,
         headers: Mapping[str, str] | None = None,
-        wait_s: float = WAIT_S,
+        wait_s: float = CALL_TIMEOUT_S,
     ) -> dict[str, Any]:
         """The decoded reply. A request that certainly had no effect (no responder, no leader) is
         repeated until the deadline."""
@@ -115,7 +115,7 @@ class Api:
                 except (NoResponders, ApiError) as error:
                     if isinstance(error, ApiError) and error.code not in _NO_LEADER:
                         raise
-                    pause_s = random.uniform(*AGAIN_S)  # noqa: S311
+                    pause_s = random.uniform(*RETRY_S)  # noqa: S311
                     if time.monotonic() + pause_s >= deadline:
                         if isinstance(error, NoResponders):
                             raise
@@ -169,7 +169,7 @@ class Api:
         )
 
     async def message(
-        self, stream: str, question: Mapping[str, Any], wait_s: float = WAIT_S
+        self, stream: str, question: Mapping[str, Any], wait_s: float = CALL_TIMEOUT_S
     ) -> StreamMessage | None:
         """One message from the stream's leader: `{"seq": 7}`, `{"last_by_subj": "a.b"}`,
         `{"seq": 7, "next_by_subj": "a.*"}`. None where there is none."""

@@ -169,7 +169,7 @@ class NoResponders(NoAnswer):
     """No subscriber serves the subject, so the request had no effect."""
 
 
-SOON_S: Final = 0.002
+ACK_DELAY_S: Final = 0.002
 """The longest that an ack waits to share a write. Twenty quick turns take this long and end with a
 pull, which carries all their acks in one write."""
 
@@ -187,7 +187,7 @@ class NatsConnection:
         self._subscribers: dict[int, Subscriber] = {}
         self._numbers = itertools.count(1)
         self._barriers: set[asyncio.Future[None]] = set()
-        self._asked = PendingRequests(self.forget)
+        self._pending_requests = PendingRequests(self.forget)
         self._linked = True  # False while a leaf's server is cut off from its cluster
         self._inbox = f"_INBOX.{secrets.token_hex(12)}"
         self._gone: asyncio.Future[None] | None = None
@@ -224,12 +224,12 @@ class NatsConnection:
         """Connect for the first time: the errors are those of `dial`."""
         self._adopt(await dial(self._address, self._hooks(), wait_s))
         self._live = True
-        self.add_subscriber(f"{self._inbox}.*", self._asked.answered)
+        self.add_subscriber(f"{self._inbox}.*", self._pending_requests.answered)
 
     async def close(self) -> None:
         """Flush and disconnect. Every waiting request fails with NotLive."""
         self._live = False
-        self._asked.fail(NotLive("this client of the broker was stopped"))
+        self._pending_requests.fail(NotLive("this client of the broker was stopped"))
         if self._redialing is not None:
             self._redialing.cancel()
             await asyncio.wait({self._redialing}, timeout=3)
@@ -280,15 +280,15 @@ class NatsConnection:
         return data
 
     def send_soon(self, messages: Iterable[tuple[str, bytes]]) -> None:
-        """`send` for several messages, which leave with the next write or after `SOON_S`. A write
-        to the socket costs more than an ack, and a batch of twenty conversations has twenty
+        """`send` for several messages, which leave with the next write or after `ACK_DELAY_S`. A
+        write to the socket costs more than an ack, and a batch of twenty conversations has twenty
         acks."""
         client = self._current()
         data = b"".join([command.pub_cmd(subject, "", body) for subject, body in messages])
         queue(client, data)
         if self._soon is None and not self._next:
             loop = asyncio.get_running_loop()
-            self._soon = loop.call_later(SOON_S, self.flush)
+            self._soon = loop.call_later(ACK_DELAY_S, self.flush)
 
     def forget(self, data: bytes) -> None:
         """Withdraw a message that still waits for a reconnect."""
@@ -326,11 +326,11 @@ class NatsConnection:
         unknown), NoResponders, or the errors of `send`."""
         token = str(next(self._numbers))
         sent = self.send(subject, body, f"{self._inbox}.{token}", headers)
-        request = self._asked.new(token, sent, wait_s)
+        request = self._pending_requests.new(token, sent, wait_s)
         try:
             answer = await request.answer
         finally:
-            self._asked.forget(token)
+            self._pending_requests.forget(token)
         if status(answer) == "503":
             raise NoResponders("the broker has no responder for this request")
         return answer
@@ -341,8 +341,8 @@ class NatsConnection:
         """`request` for a caller that cannot wait. Without a responder, the reply is empty."""
         token = str(next(self._numbers))
         sent = self.send(subject, body, f"{self._inbox}.{token}", headers)
-        request = self._asked.new(token, sent, wait_s)
-        request.answer.add_done_callback(lambda _: self._asked.forget(token))
+        request = self._pending_requests.new(token, sent, wait_s)
+        request.answer.add_done_callback(lambda _: self._pending_requests.forget(token))
         return request.answer
 
     @contextlib.contextmanager
@@ -353,11 +353,11 @@ class NatsConnection:
         called if the connection is lost or closed. Raises the errors of `send`."""
         token = str(next(self._numbers))
         sent = self.send(subject, body, f"{self._inbox}.{token}")
-        self._asked.many[token] = deliver, broken
+        self._pending_requests.many[token] = deliver, broken
         try:
             yield
         finally:
-            del self._asked.many[token]
+            del self._pending_requests.many[token]
             self.forget(sent)
 
     async def barrier(self, wait_s: float) -> bool:
@@ -514,7 +514,7 @@ class NatsConnection:
     # -- connection events ---------------------------------------------------------------
 
     def _hooks(self) -> Hooks:
-        return Hooks(self._heard_down, self._heard_up, self._heard_closed)
+        return Hooks(self._heard_down, self._heard_up, self._on_closed)
 
     async def _heard_down(self) -> None:
         self._went_down()
@@ -541,7 +541,9 @@ class NatsConnection:
         log.warning("broker_disconnected")
         # Requests that were written get no reply; those still queued are sent later.
         queued = self._client._pending
-        self._asked.fail(Unavailable("the connection broke before the broker answered"), queued)
+        self._pending_requests.fail(
+            Unavailable("the connection broke before the broker answered"), queued
+        )
         self._tell(self.on_down)
 
     def _came_up(self) -> None:
@@ -549,11 +551,11 @@ class NatsConnection:
         self.reconnects += 1
         self._tell(self.on_up)
 
-    async def _heard_closed(self) -> None:
+    async def _on_closed(self) -> None:
         """Dial again: nats-py closes for good on a server error that it does not expect."""
         if self._live and (self._redialing is None or self._redialing.done()):
             self._client = None
-            self._asked.fail(Unavailable("the broker closed the connection"))
+            self._pending_requests.fail(Unavailable("the broker closed the connection"))
             self._redialing = asyncio.create_task(self._redial())
 
     async def _redial(self) -> None:

@@ -34,9 +34,9 @@ OLDEST: Final = (2, 14, 1)
 delivery limit."""
 
 RECONNECT_S: Final = (0.1, 0.2)
-CONNECT_S: Final = 2
+CONNECT_TIMEOUT_S: Final = 2
 
-PING_S: Final = 5
+PING_EVERY_S: Final = 5
 """A frozen server or a dead link is noticed after three of these intervals."""
 
 
@@ -106,7 +106,7 @@ async def _connect(client: Client, address: Address, hooks: Hooks) -> None:
     # Without allow_reconnect nats-py raises the server's first refusal instead of repeating it;
     # a server that is not there is dialed again until the deadline either way.
     await client.connect(allow_reconnect=False, **_options(address, hooks))
-    await client.flush(CONNECT_S)  # the account's limits follow the first PONG
+    await client.flush(CONNECT_TIMEOUT_S)  # the account's limits follow the first PONG
 
 
 async def hang_up(client: Client) -> None:
@@ -130,8 +130,8 @@ def _options(address: Address, hooks: Hooks) -> dict[str, Any]:
         "max_reconnect_attempts": -1,
         "reconnect_time_wait": RECONNECT_S[0],
         "reconnect_to_server_handler": _next_server,
-        "connect_timeout": CONNECT_S,
-        "ping_interval": PING_S,
+        "connect_timeout": CONNECT_TIMEOUT_S,
+        "ping_interval": PING_EVERY_S,
         "max_outstanding_pings": 2,
         "pending_size": 2 * PENDING_BYTES,
         "error_cb": _heard_error,
@@ -165,10 +165,10 @@ async def _heard_error(error: Exception) -> None:
 def _check_server(client: Client) -> None:
     """Raise BrokerRefused if the server is too old, or refuses messages of the largest size."""
     version = client.connected_server_version
-    found = version.major, version.minor, version.patch
-    if found < OLDEST:
+    numbers = version.major, version.minor, version.patch
+    if numbers < OLDEST:
         raise BrokerRefused(
-            f"the server is nats-server {'.'.join(map(str, found))}, which can lose messages: "
+            f"the server is nats-server {'.'.join(map(str, numbers))}, which can lose messages: "
             f"upgrade it to {'.'.join(map(str, OLDEST))} or later"
         )
     if client.max_payload < RECORD_BYTES:

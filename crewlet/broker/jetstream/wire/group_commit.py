@@ -24,13 +24,13 @@ from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
 
-SLOW_S: Final = 0.001
+SLOW_SYNC_S: Final = 0.001
 """The disk is slow while the fastest write has taken this much longer than the fastest read."""
 
-LEAST: Final = 8
+MIN_BATCH_WRITES: Final = 8
 """Fewer writes are cheaper one by one."""
 
-MOST: Final = 256
+MAX_BATCH_WRITES: Final = 256
 
 MAX_BYTES: Final = 16 * 1024
 """A larger message is written alone, because the server writes each one of a batch twice."""
@@ -58,7 +58,7 @@ class GroupCommit:
 
     @property
     def is_slow(self) -> bool:
-        return self._read_s + SLOW_S < self._write_s < math.inf
+        return self._read_s + SLOW_SYNC_S < self._write_s < math.inf
 
     def request(
         self, subject: str, body: bytes, wait_s: float, headers: Mapping[str, str] | None
@@ -104,11 +104,15 @@ class GroupCommit:
         queue = self._queues[stream]
         try:
             while queue:
-                small = list(takewhile(_fits_a_batch, queue[:MOST]))
-                taken = small if len(small) >= LEAST else queue[:LEAST]
+                small = list(takewhile(_fits_a_batch, queue[:MAX_BATCH_WRITES]))
+                taken = small if len(small) >= MIN_BATCH_WRITES else queue[:MIN_BATCH_WRITES]
                 del queue[: len(taken)]
                 group = [one for one in taken if not one.answer.done()]
-                if len(small) < LEAST or len(group) < LEAST or await self._is_refused(group):
+                if (
+                    len(small) < MIN_BATCH_WRITES
+                    or len(group) < MIN_BATCH_WRITES
+                    or await self._is_refused(group)
+                ):
                     await asyncio.gather(*map(self._write_alone, group))
         finally:
             del self._queues[stream]

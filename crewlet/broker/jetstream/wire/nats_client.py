@@ -25,7 +25,7 @@ TOO_MANY_SUBSCRIPTIONS: Final = (
     f"{SUBSCRIPTIONS}, plus one for each mailbox that an EventQueue reads"
 )
 
-REPEAT_S: Final = 60.0
+LOG_EVERY_S: Final = 60.0
 """Seconds between two log lines about the same kind of refusal."""
 
 _DENIED: Final = re.compile(r'permissions violation for publish to "([^"]+)"')
@@ -92,6 +92,6 @@ class NatsClient(Client):
 
     def _warn(self, event: str, reason: str) -> None:
         now = time.monotonic()
-        if now - self._logged_at.get(event, -REPEAT_S) >= REPEAT_S:
+        if now - self._logged_at.get(event, -LOG_EVERY_S) >= LOG_EVERY_S:
             self._logged_at[event] = now
             log.warning(event, reason=reason)

@@ -37,7 +37,7 @@ from crewlet.framework.limitable import why_not_limitable
 from crewlet.turns.context import AnswerRow, AskOrigin, OpenQuestion, Sending
 from crewlet.turns.contract.turn import SeatView
 from crewlet.turns.inquiries.rules import consult_channel, request_id
-from crewlet.turns.runs.events import cancelled
+from crewlet.turns.runs.events import cancel_message
 
 MAX_DEPTH: Final = 3
 """How often a piece of work may be delegated."""
@@ -121,7 +121,7 @@ class AskService:
             return
         now = self._clock.now()
         with suppress(NoMailbox):
-            cancel = cancelled(request_id(channel.id), by, now)
+            cancel = cancel_message(request_id(channel.id), by, now)
             await self._queue.publish(topics.control(channel.target), cancel)
         reply = ChannelReply(text="its asker's task was cancelled", at=now, trace=channel.trace)
         with suppress(ReplyRefused):  # an erasure has deleted it

@@ -12,7 +12,7 @@ from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.framework.feature import Host
 from crewlet.framework.skipping import skip_message
 from crewlet.turns.pending import PendingTurn
-from crewlet.turns.stages import AGAIN_S
+from crewlet.turns.stages import HELD_RETRY_S
 
 SKIP_REASON: Final = "the question has expired, and its asker was told so"
 
@@ -27,7 +27,7 @@ async def drop_expired(host: Host, work: PendingTurn) -> Defer | None:
             if await _has_expired(host, message):
                 await skip_message(host, work, message, SKIP_REASON)
     except (BrokerError, StoreUnavailable) as error:
-        return Defer(f"could not check an old question: {error}", retry_after_s=AGAIN_S)
+        return Defer(f"could not check an old question: {error}", retry_after_s=HELD_RETRY_S)
     return None
 
 

@@ -12,7 +12,7 @@ For a context of 100,000 tokens, these are 225,000 and 360,000 bytes.
 from collections.abc import Sequence
 from typing import Final
 
-from crewlet.agents.conversation.compaction import COMPACT_AT, FULL, SCHEMA_BYTES_PER_TOKEN
+from crewlet.agents.conversation.compaction import COMPACT_AT, FULL_SHARE, SCHEMA_BYTES_PER_TOKEN
 from crewlet.agents.conversation.memory.log_state import shortened, without_images
 from crewlet.agents.models.messages import size_of
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json
@@ -36,7 +36,7 @@ def full_bytes(context_tokens: int) -> float:
     The estimate is generous. Shortening throws away results that were already paid for, while a
     request that the provider refuses as too long costs nothing. The caller then halves it.
     """
-    return FULL * context_tokens * BYTES_PER_TOKEN
+    return FULL_SHARE * context_tokens * BYTES_PER_TOKEN
 
 
 def bytes_of(messages: Sequence[Json]) -> int:

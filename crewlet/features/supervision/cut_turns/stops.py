@@ -11,7 +11,7 @@ from crewlet.turns.attempt import Stopped
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call
 from crewlet.turns.pending import PendingTurn
-from crewlet.turns.stages import AGAIN_S
+from crewlet.turns.stages import HELD_RETRY_S
 from crewlet.turns.stops import STOPS, Stop
 
 
@@ -37,7 +37,9 @@ class EarlierStops:
         try:
             stops = await self._stops_of(handle, work.partition.fence)
         except StoreUnavailable as error:
-            return Defer(f"could not read the stops of {handle}: {error}", retry_after_s=AGAIN_S)
+            return Defer(
+                f"could not read the stops of {handle}: {error}", retry_after_s=HELD_RETRY_S
+            )
         for stop in stops:
             if any(map(stop.covers, work.messages)):
                 work.postpone([one.id for one in work.messages if not stop.covers(one)])

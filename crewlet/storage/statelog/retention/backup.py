@@ -182,9 +182,9 @@ def verify(folder: Path, domains: Mapping[str, Domain]) -> Manifest:
 
 def stage(folder: Path, manifest: Manifest, data: Path, progress: Callable[[int], None]) -> None:
     """Put the streams and stored events into a stopped node's data folder, for its next start."""
-    staged = data / snapshots.STAGED
+    staged = data / snapshots.RESTORE_FOLDER
     for path in staged.glob("*"):
-        is_ours = path.name == snapshots.PLAN or path.name.startswith(disk.DRAFT)
+        is_ours = path.name == snapshots.MANIFEST_FILE or path.name.startswith(disk.DRAFT)
         if path.suffix != ".stream" and not is_ours:
             raise NodeRefused(f"a restore empties {staged}; move {path.name} out of it first")
     shutil.rmtree(staged, ignore_errors=True)
@@ -203,8 +203,10 @@ def stage(folder: Path, manifest: Manifest, data: Path, progress: Callable[[int]
         ):
             raise BadBackup(f"the backup of {one.day} changed while it was read")
     identities = tuple(one.identity for one in manifest.logs)
-    plan = snapshots.Plan(created=manifest.created, streams=manifest.streams, logs=identities)
-    with disk.replacing(staged / snapshots.PLAN) as file:
+    plan = snapshots.RestoreManifest(
+        created=manifest.created, streams=manifest.streams, logs=identities
+    )
+    with disk.replacing(staged / snapshots.MANIFEST_FILE) as file:
         file.write(msgspec.json.encode(plan))
 
 

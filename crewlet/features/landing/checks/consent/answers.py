@@ -18,7 +18,7 @@ from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.features.landing.checks.people import requests
 from crewlet.sources.native import TRACKER
 from crewlet.turns.pending import PendingTurn
-from crewlet.turns.runs.events import ENDS, ended
+from crewlet.turns.runs.events import ENDS, ended_event
 from crewlet.turns.runs.publication import Publication
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Run
@@ -107,7 +107,7 @@ async def take_published(controller: LandingController) -> None:
     for run in await controller.host.runs.all(controller.seat):
         if not (run.told and run.end and run.request and run.request.waits_for_lander):
             continue
-        if not await controller.host.ledger.worked(controller.seat, [ended(run, run.end).id]):
+        if not await controller.host.ledger.worked(controller.seat, [ended_event(run, run.end).id]):
             await take(controller, run)
 
 

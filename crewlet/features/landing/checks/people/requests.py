@@ -23,8 +23,8 @@ from crewlet.framework.domains.seats import is_agent_or_program
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.turns.runs.active import NoRun
-from crewlet.turns.runs.events import ended
-from crewlet.turns.runs.finish import PUBLISH_S
+from crewlet.turns.runs.events import ended_event
+from crewlet.turns.runs.finish import PUBLISH_TIMEOUT_S
 from crewlet.turns.runs.publication import MERGE, Publication, publication_of
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import (
@@ -155,10 +155,10 @@ async def wake(
         derived_id(landing.id, landing.changed_at.isoformat()), landing.changed_at, text
     )
     await _save_origin(host, landing)
-    event = ended(run, notice, advice)
+    event = ended_event(run, notice, advice)
     if verdict is not None:
         await _record_reason(host, landing, verdict, event.id)
-    await host.queue.publish(topics.inbox(landing.seat), event, within_s=PUBLISH_S)
+    await host.queue.publish(topics.inbox(landing.seat), event, within_s=PUBLISH_TIMEOUT_S)
 
 
 async def _record_reason(host: Host, landing: Landing, verdict: Verdict, event_id: str) -> None:

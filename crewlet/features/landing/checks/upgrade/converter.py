@@ -41,7 +41,7 @@ from crewlet.features.work.tracker.reads.ancestry import OPEN_ITEMS, listed_by
 from crewlet.features.work.tracker.results import Detail
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
-from crewlet.turns.runs.events import ended
+from crewlet.turns.runs.events import ended_event
 from crewlet.turns.runs.state_machine import Run
 
 log = structlog.get_logger(__name__)
@@ -83,7 +83,7 @@ class Converter:
             return False
         if not run.told or run.end is None:
             return True
-        return not await self._host.ledger.worked(run.handle, [ended(run, run.end).id])
+        return not await self._host.ledger.worked(run.handle, [ended_event(run, run.end).id])
 
     async def _complete(self, old: Landing, *, was_searched: bool) -> None:
         """Add to a stored landing what its release has not noted."""
