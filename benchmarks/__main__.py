@@ -25,6 +25,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "suspended": "a node while 1,000 tasks of one seat wait for their runs",
     "history": "a page of `history` among 1,000 and among 100,000 turns",
     "erasure": "an erasure among 1,000 and 100,000 turns, and calls beside 50 (20 minutes)",
+    "growth": "each reading call of a node among 1,000 and among 100,000 turns",
     "waiting": "CPU time of a node and the time of its commands, while 2,000 callers wait",
     "streams": "the delay and CPU time of a streamed chunk, beside the streams of DBOS",
     "task_control": "`request` beside the last release; `status`; many delayed tasks",

@@ -10,7 +10,7 @@ from benchmarks.report import MISSING, Report
 
 LONG = ("actors", "agents", "boot", "idle", "fleet", "record", "runs", "statelog", "command")
 LONG += ("aged", "dashboard", "learning", "catch_up", "slow_disk", "turns", "busy_seat", "task")
-LONG += ("waits", "lasting", "erasure")
+LONG += ("waits", "growth", "lasting", "erasure")
 LONG += ("request", "streams", "task_calls", "task_control", "waiting", "lineage", "task_nights")
 """Slow even with --quick. Other tests here and in tests/end_to_end run parts of them."""
 
