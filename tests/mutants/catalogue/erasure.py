@@ -22,7 +22,9 @@ WITHOUT_EVENTS = "tests/node/erasure/test_without_events.py::test_"
 DAMAGED = "tests/broker/test_damaged_files.py::test_"
 
 
-@TIER.fault(f"{WITHOUT_EVENTS}what_was_published_is_listed_without_the_events", lines=(3950,))
+@TIER.fault(
+    f"{WITHOUT_EVENTS}a_conversation_is_found_without_its_events[code-no event]", lines=(3950,)
+)
 def tasks_are_found_only_by_events(patch: Patches) -> None:
     """After a restore without events, an erasure says `done` and leaves the answers."""
 
@@ -88,12 +90,11 @@ def the_index_trusts_a_restored_broker(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/node/pace/test_backlog.py::"
-    "test_another_conversation_passes_a_backlog_also_on_the_next_node[200-memory]",
-    lines=(3980,),
+    "tests/actors/consumer/test_backlogs.py::test_memory_does_not_grow_with_a_backlog",
+    lines=(3981,),
 )
 def a_backlog_is_handed_out(patch: Patches) -> None:
-    """One conversation's waiting messages fill the fetch, and hide the others."""
+    """A skipped conversation's messages are fetched all the same, and fill the memory."""
     patch.set(Backlogs, "add", lambda backlogs, conversation, previous, position: False)
 
 
