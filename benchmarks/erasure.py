@@ -60,7 +60,7 @@ async def answer(turn: Turn) -> str:
 
 def run(*, quick: bool) -> Report:
     report = Report("erasure")
-    asyncio.run(measure(report, (600, 1200) if quick else (1000, 100_000)))
+    asyncio.run(measure(report, (600, 1800) if quick else (1000, 100_000)))
     return report
 
 
@@ -69,7 +69,10 @@ async def measure(report: Report, sizes: tuple[int, int]) -> None:
     costs = []
     for size in sizes:
         async with _filled(size) as node:
-            plain = [await _cost(node, "code", f"customer-{n}") for n in range(ROUNDS)]
+            plain = [
+                await _cost(node, "code", f"customer-{n * size // TURNS // ROUNDS}")
+                for n in range(ROUNDS)
+            ]
             in_a_row = [await _cost(node, "code", await _served(node)) for _ in range(ROUNDS)]
             taught = [await _cost(node, "lead", await _taught(node)) for _ in range(ROUNDS)]
             costs.append(
@@ -116,7 +119,8 @@ async def _until_idle(node: Node, least_s: float) -> None:
 
 
 def _written(server: int | None) -> int:
-    return sum(psutil.Process(pid).io_counters().write_bytes for pid in {None, server})
+    """Count what is passed to `write`, which includes the broker's replies."""
+    return sum(psutil.Process(pid).io_counters().write_chars for pid in {None, server})
 
 
 async def _erase(node: Node, handle: str, conversation: str, turns: int) -> None:
@@ -157,7 +161,7 @@ async def _beside_erasures(report: Report, node: Node) -> None:
     async def call_code() -> None:
         await node.request("code", "q" * 300, conversation="other")
 
-    customers = [f"customer-{ROUNDS + n}" for n in range(AT_ONCE)]
+    customers = [f"customer-{1 + n}" for n in range(AT_ONCE)]
     await _until_idle(node, SETTLE_S)
     await _compare_calls(
         report, "code", call_code, [_erase(node, "code", n, TURNS) for n in customers]
