@@ -1,7 +1,7 @@
 """Faults that let work begin before its plan's yes."""
 
+from crewlet.features.landing.checks.turn.finish import _was_asked
 from crewlet.features.landing.plans import feature, limits, requests
-from crewlet.turns.contract.turn import state_of
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("plans")
@@ -20,7 +20,7 @@ def a_colleague_of_a_planner_may_write(patch: Patches) -> None:
     real = feature._limit
 
     async def only_on_its_own_item(host, call, turn):
-        is_help = turn.work_item is None and state_of(turn).helped_item is not None
+        is_help = _was_asked(turn)
         return await (call(turn) if is_help else real(host, call, turn))
 
     patch.set(feature, "_limit", only_on_its_own_item)
