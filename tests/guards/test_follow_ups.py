@@ -26,6 +26,8 @@ REPORTED = ProgramResult(report=None, session="the new session")
 )
 @virtual
 async def test_only_a_reported_answer_replaces_the_first_one(result, later, wanted):
-    turn = SimpleNamespace(_saved=AsyncMock(return_value=result), _outcome=lambda result: later)
+    turn = SimpleNamespace(
+        _save_session=AsyncMock(return_value=result), _outcome=lambda result: later
+    )
     stage = SimpleNamespace(answer="First.")
     assert await ProgramTurn._follow_up(turn, None, stage, AsyncMock()) == wanted
