@@ -8,7 +8,7 @@ from crewlet.turn import Turn, TurnEvent
 WORK_S: Final = 0.3
 """Seconds that a turn takes; long enough to see the seat working."""
 
-MAX_SUBJECT_CHARS: Final = 60
+MOST: Final = 60
 """Maximum length of a quoted subject, in characters."""
 
 _WORDINGS: Final = (
@@ -42,6 +42,6 @@ def _describe_events(turn: Turn) -> str:
 
 def _describe_event(event: TurnEvent) -> str:
     text = " ".join((event.subject or event.body).split())
-    short = text if len(text) <= MAX_SUBJECT_CHARS else text[: MAX_SUBJECT_CHARS - 1].rstrip() + "…"
+    short = text if len(text) <= MOST else text[: MOST - 1].rstrip() + "…"
     quoted = f"“{short}”" if short else f"a {event.type.replace('_', ' ')}"
     return f"{quoted} from {event.sender}" if event.sender else quoted

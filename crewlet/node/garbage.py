@@ -27,7 +27,7 @@ YOUNG: Final = (20_000, 50)
 NEVER: Final = 1_000_000
 """Threshold of generation 2: so high that Python starts no full collection itself."""
 
-DEFAULT_THRESHOLDS: Final = (700, 10, 10)
+USUAL: Final = (700, 10, 10)
 """Thresholds with full collections. Young collections alone would not do: a large cycle, such as a
 parsed document, reaches generation 2 while it is built."""
 
@@ -65,7 +65,7 @@ def thresholds_for(company: Company) -> tuple[int, int, int]:
     """Return thresholds that allow full collections only if the company runs a user's Python."""
     handlers = (company.handler_of(seat) for seat in company.agents())
     if any(one and one.python for one in handlers) or company.integrations.lookups():
-        return DEFAULT_THRESHOLDS
+        return USUAL
     return (*YOUNG, NEVER)
 
 
