@@ -35,13 +35,12 @@ def released_page(name, release=LAST_RELEASE):
 def released_names():
     """Yield each module of the released Python reference with each name that it lists.
 
-    Later releases list fewer names, and the others keep working. The page also listed a module's
-    type variables, which have one letter and are no part of its interface."""
+    Later releases list fewer names, and the others keep working."""
     pages = (released_page("python.md", one) for one in {WITH_ALL_NAMES, LAST_RELEASE})
     for module, rows in (section for page in pages for section in SECTION.findall(page)):
         described = re.findall(r"^\| `(\w+)` \|", rows, re.M)
         listed = re.findall(r"`(\w+)`", "".join(re.findall(r"^(?:Also: |`).*", rows, re.M)))
-        yield from ((module, name) for name in described + listed if len(name) > 1)
+        yield from ((module, name) for name in described + listed)
 
 
 @pytest.mark.real
