@@ -75,14 +75,14 @@ class BoxAttached(Struct, frozen=True):
     """The reply to `AttachBox`: the mailbox is attached.
 
     - `begin` is awaited before each turn. It is None if the mailbox was attached with epoch 0.
-    - `can_skip` says that the mailbox obeys `FetchBox.skipped`.
+    - `can_skip_conversations` says that the mailbox obeys `FetchBox.skipped`.
     """
 
     box: str
     incarnation: int
     attachment_id: int
     begin: BeginTurn | None = None
-    can_skip: bool = False
+    can_skip_conversations: bool = False
 
 
 class BoxRefused(Struct, frozen=True):
@@ -260,7 +260,7 @@ class BoxState(Struct, frozen=True):
     deferred: bool
     paused: bool
     holds: tuple[str, ...]
-    held: int
+    in_flight: int
     running: str | None
 
 

@@ -123,7 +123,7 @@ class PlacementView:
             handle
             for placeable in placeables
             if (handle := placeable.handle) not in working
-            and view.standing(lease_resource(handle), now) is LeaseStatus.HELD
+            and view.status_of(lease_resource(handle), now) is LeaseStatus.HELD
             and view.holder(lease_resource(handle), now) == own_node
         ]
 

@@ -13,8 +13,8 @@ from actors.machines.batching import partitions
 MAX_WAITING_BYTES: Final = 64 * 1024 * 1024
 """Fetching ahead stops at this size, because 100 of the largest messages would be 800 MiB."""
 
-SHARE: Final = 20
-SHARE_BYTES: Final = MAX_WAITING_BYTES // 8
+SKIP_AT_MESSAGES: Final = 20
+SKIP_AT_BYTES: Final = MAX_WAITING_BYTES // 8
 """A conversation is skipped once so many of its messages wait, or a whole batch if that is more,
 or so many bytes."""
 
@@ -80,23 +80,25 @@ def take(waiting: list[Partition], first: Partition, cap: int) -> Partition:
     return partitions(messages)[0]
 
 
-def window(waiting: Sequence[Partition], options: BatchOptions, *, can_skip: bool) -> Window:
-    """Decide what may be fetched ahead. `can_skip` says that the mailbox can skip conversations.
+def window(
+    waiting: Sequence[Partition], options: BatchOptions, *, can_skip_conversations: bool
+) -> Window:
+    """Decide what may be fetched ahead.
 
     Of the `at_once` conversations that have the most waiting, only the first message counts. So if
     there is no room, more conversations wait than the seat has slots. Those few are skipped once
     they have their share, which bounds what the consumer holds.
     """
     messages = [message for one in waiting for message in one.messages]
-    may_skip = can_skip and options.at_once > 1
+    may_skip = can_skip_conversations and options.at_once > 1
     if not may_skip or len({message.conversation for message in messages}) == len(messages):
         return Window(_room([len(message.delivery.body) for message in messages]))
     sizes: dict[str, list[int]] = {}
     for message in messages:
         sizes.setdefault(message.conversation, []).append(len(message.delivery.body))
-    share = max(SHARE, options.cap)
+    share = max(SKIP_AT_MESSAGES, options.cap)
     used = {
-        name: max(len(own) / share, sum(own) / SHARE_BYTES)
+        name: max(len(own) / share, sum(own) / SKIP_AT_BYTES)
         for name, own in sizes.items()
         if len(own) > 1
     }

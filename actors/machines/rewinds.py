@@ -25,8 +25,11 @@ class Rewinds:
         self._cache = cache
         self._epochs: dict[str, int] = {}
 
-    def begins_era(self, lease: Lease, now: float) -> bool:
-        """Whether this is the first row since a rewind. Call it before the cache sees the row."""
+    def note_if_rewound(self, lease: Lease, now: float) -> bool:
+        """Begin a new era and return True, if this is the first row since a rewind.
+
+        Call it before the cache sees the row.
+        """
         if era_of(lease.revision) <= self.era:
             return False
         self.era = era_of(lease.revision)

@@ -41,12 +41,12 @@ class IllegalInput(Exception):
 class Attached(Struct, frozen=True):
     """The mailbox is attached. `Pulled` may change `options` and `backoff` later.
 
-    `can_skip` says that the mailbox obeys `Pull.skipped`, as a leased one does.
+    `can_skip_conversations` says that the mailbox obeys `Pull.skipped`, as a leased one does.
     """
 
     options: BatchOptions
     backoff: Backoff = Backoff()
-    can_skip: bool = False
+    can_skip_conversations: bool = False
 
 
 class Pulled(Struct, frozen=True):

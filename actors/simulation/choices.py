@@ -49,7 +49,7 @@ class ChoiceRecorder:
             return
         self._room = 0
         waits = any(isinstance(effect, Pull) and effect.wait_s for effect in effects)
-        if not machine.braked and (waits or machine.state is State.RUNNING):
+        if not machine.is_stopped and (waits or machine.state is State.RUNNING):
             self._note("rested")
 
     def _pulled(self, pulled: Pulled) -> None:

@@ -207,7 +207,7 @@ class FleetService:
             live = self._cache.is_live(lease.node, self._now())
             state = "released" if lease.released else "held" if live else "silent"
         else:
-            status = self._cache.standing(lease.resource, self._now())
+            status = self._cache.status_of(lease.resource, self._now())
             state = "released" if lease.released else _STATE_NAMES[status]
         return LeaseRow(
             resource=lease.resource,

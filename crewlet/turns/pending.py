@@ -69,7 +69,7 @@ class PendingTurn:
     - `trigger` is set once the remaining messages have been merged.
     - `adopted_turn` is the id of their earlier turn, if its program still has a run.
     - `slot` holds one of the node's slots for turns, until it is closed.
-    - `admission` is set if the seat is paced.
+    - `admission` is set if the seat has a `rate` or is a `background` seat.
     - `running` is set once the turn has started, and `cancel` once its tasks are cancelled.
     - `resumed_ids` are the senders' ids of the tasks that the turn continues.
     - `start` is None unless a task can expire.

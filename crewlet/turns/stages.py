@@ -73,7 +73,7 @@ class CheckSeatLease:
         self._clock = clock
 
     async def __call__(self, work: PendingTurn) -> Defer | None:
-        lease = work.partition.right
+        lease = work.partition.lease
         if lease is None or lease.may_start(self._clock.monotonic()):
             return None
         return Defer(UNCONFIRMED, retry_after_s=UNCONFIRMED_S)

@@ -39,7 +39,7 @@ def facts(*, full: bool) -> Facts:
         deferred=False,
         paused=False,
         holds=(),
-        held=1,
+        in_flight=1,
         running="a conversation",
     )
     mail = MailboxState(topics.inbox_of("dev"), waiting=0, in_flight=1)
@@ -57,7 +57,7 @@ def test_a_turn_waits_for_a_slot_if_all_are_taken() -> None:
 def box(**changed: Any) -> BoxState:
     plain = facts(full=False).box
     assert plain is not None
-    return msgspec.structs.replace(plain, **{"held": 0, "running": None, **changed})
+    return msgspec.structs.replace(plain, **{"in_flight": 0, "running": None, **changed})
 
 
 AT = datetime(2026, 12, 1, 3, 0, tzinfo=UTC)

@@ -102,7 +102,7 @@ def test_a_turn_that_a_guard_ends_is_reflected_only_by_the_seats_owner(is_fenced
 
     async def main(bench):
         lease = Lease(Fence("seat:dev", 1, 1), None, 1)
-        await (await node(bench, stalled)).deliver(replace(partition(event("A")), right=lease))
+        await (await node(bench, stalled)).deliver(replace(partition(event("A")), lease=lease))
         assert [outcome for _, outcome in await reflected(bench)] == ["nak"] * (not is_fenced)
 
     on_a_bench(main)

@@ -191,7 +191,7 @@ class SeatFactory:
             company.batch_options,
             at_once=seat.max_concurrent,
             ranked=self.has_model(handle),
-            paced=seat.background or seat.rate is not None,
+            waits_for_admit=seat.background or seat.rate is not None,
         )
 
     async def _head_starts(

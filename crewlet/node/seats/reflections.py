@@ -71,7 +71,7 @@ class Reflections:
             topics.reflect_of(handle),
             read_alone,
             partial(self._run, handle),
-            counted=has_function,
+            records_starts=has_function,
             drain_s=DRAIN_S if has_function else None,
         )
 

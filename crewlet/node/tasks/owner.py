@@ -331,7 +331,7 @@ class TaskOwner:
         None can if the turn has no seat lease, or if none of its messages can belong to a task with
         an id.
         """
-        lease = work.partition.right
+        lease = work.partition.lease
         if not isinstance(lease, SeatLease) or not any(map(_may_belong_to_task, work.messages)):
             return None
         return self._seat_under(work.seat.handle, lease)

@@ -66,7 +66,7 @@ class Journal:
         self._where = where
         self._turn_id = turn_id
         self._root = root_of_message(self.handle, work.messages[0])
-        self._right = work.partition.right  # what entitles this node to run the seat
+        self._lease = work.partition.lease
         self._fence = work.partition.fence
         self._tasks = {one.id: one for tasks in self.tasks_by_event.values() for one in tasks}
         self._taken: dict[str, TaskSteps | None] = {}  # by task id, read at the task's first step
@@ -135,7 +135,7 @@ class Journal:
                 f"the step {name!r} is beyond the {MAX_STEPS:,} that a task may have: "
                 "split the work into several tasks"
             )
-        right = self._right
+        right = self._lease
         if isinstance(right, SeatLease) and not right.may_settle(self.clock.monotonic()):
             self.failure = self.failure or StoreUnavailable("this node has lost the seat's lease")
         if self.failure is not None:

@@ -148,7 +148,7 @@ class ReflectOutbox:
         if not isinstance(settled := settlement.settled, Nak):
             return isinstance(settled, Ack) and settlement.outcome_name in (FINISHED, ABANDONED)
         # A failed turn writes no ledger row, so nothing has checked that the seat is still ours.
-        lease = attempt.work.partition.right
+        lease = attempt.work.partition.lease
         if isinstance(lease, SeatLease) and not lease.may_settle(self._services.clock.monotonic()):
             return False
         return attempt.context.state.guard is not None and not settled.retry

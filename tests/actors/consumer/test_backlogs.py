@@ -197,7 +197,7 @@ def waiting(size=1, **counts):
 
 
 @pytest.mark.parametrize(
-    ("messages", "at_once", "can_skip", "room", "skipped"),
+    ("messages", "at_once", "can_skip_conversations", "room", "skipped"),
     [
         (waiting(a=100), 2, True, 99, "a"),
         (waiting(a=19, b=20), 2, True, 98, "b"),
@@ -210,7 +210,9 @@ def waiting(size=1, **counts):
     ids=range(7),
 )
 def test_the_window_is_full_only_if_more_conversations_wait_than_places_exist(
-    messages, at_once, can_skip, room, skipped
+    messages, at_once, can_skip_conversations, room, skipped
 ):
-    window = next_turn.window(messages, BatchOptions(at_once=at_once), can_skip=can_skip)
+    window = next_turn.window(
+        messages, BatchOptions(at_once=at_once), can_skip_conversations=can_skip_conversations
+    )
     assert window == next_turn.Window(room, frozenset(skipped))

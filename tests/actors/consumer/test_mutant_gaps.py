@@ -25,7 +25,7 @@ def test_a_hold_during_a_linger_requeues_the_batch_at_once() -> None:
         await bench.runtime.brake(NAME, BOX, signals.Hold("run"))
         await asyncio.sleep(1)
         description = await bench.runtime.describe(NAME)
-        assert description is not None and description.boxes[0].held == 0, "nothing in hand"
+        assert description is not None and description.boxes[0].in_flight == 0, "nothing in hand"
         await asyncio.sleep(60)
         assert bench.seen == []
         await bench.runtime.brake(NAME, BOX, signals.Lift("run"))

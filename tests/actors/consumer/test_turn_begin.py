@@ -185,7 +185,7 @@ def test_a_hold_while_begin_waits_requeues_at_once_and_starts_no_handler(stop, r
         node = await waiting_in_begin()
         await node.runtime.brake("ops", INBOX, stop)
         await asyncio.sleep(1)
-        assert (await inbox_state(node, "ops")).held == 0
+        assert (await inbox_state(node, "ops")).in_flight == 0
         await asyncio.sleep(2 * SLOW_S)
         assert node.attempts("slow ops") == []
         await node.runtime.brake("ops", INBOX, resume)

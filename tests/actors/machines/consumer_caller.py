@@ -74,7 +74,7 @@ class Caller:
         self._spoiled: list[Delivery] = []
 
     @property
-    def braked(self) -> bool:
+    def is_stopped(self) -> bool:
         return (
             not self._attached
             or self._quiesced
@@ -118,7 +118,7 @@ class Caller:
             self._cap = self.options.cap
         sound = [one for one in messages if (one.delivery.count or 1) <= MAX_DELIVERIES]
         self._collected += sound
-        if sound and not self.braked:
+        if sound and not self.is_stopped:
             self._probing = self._probing and any(
                 (one.delivery.count or 1) > SUSPECT_AFTER_DELIVERIES for one in self._collected
             )
@@ -191,7 +191,7 @@ class Caller:
         match effect:
             case signals.Pull(most=most, wait_s=wait_s):
                 assert self.pull is None, "one pull at a time"
-                assert not self.braked, "a stopped consumer does not fetch"
+                assert not self.is_stopped, "a stopped consumer does not fetch"
                 assert self.run is None, "nothing is fetched while a handler runs"
                 assert not self.unsettled, "requeues come before the next pull"
                 if self._collected:
@@ -204,7 +204,7 @@ class Caller:
                 assert self.pull is not None and not self.recalled, "one recall a pull"
                 self.recalled = True
             case signals.Run(partition=partition):
-                assert not self.braked, "a stopped consumer starts no handler"
+                assert not self.is_stopped, "a stopped consumer starts no handler"
                 assert self.run is None, "one handler at a time"
                 assert not self.unsettled, "nothing starts before requeues are confirmed"
                 assert {one.key for one in partition.messages} == {partition.key}

@@ -41,7 +41,7 @@ def test_a_stopped_consumer_starts_nothing_and_settles_every_delivery_once(
         caller.step(signal)
     caller.quiet()  # the caller asserts: no pull, no run, one recall, one verdict
     assert (len(caller.ran), caller.pull, caller.run, caller.unanswered) == (ran, None, None, [])
-    assert caller.consumer.held == 0
+    assert caller.consumer.in_flight == 0
     assert RETRY_PULL not in caller.timers
 
 

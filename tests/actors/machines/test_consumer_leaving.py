@@ -101,7 +101,7 @@ def test_a_drain_releases_permanently_as_soon_as_no_handler_runs(state: State) -
     caller.step(signals.Drain())
     assert state is not State.RUNNING or caller.releases == 0, "the running handler may finish"
     caller.quiet()
-    assert (caller.consumer.state, caller.consumer.held) == (State.DETACHED, 0)
+    assert (caller.consumer.state, caller.consumer.in_flight) == (State.DETACHED, 0)
     assert caller.releases == caller.attaches and caller.timers == {}
     for signal in (signals.Unquiesce(), signals.Lift("earlier"), signals.Detach()):
         assert caller.step(signal) == []

@@ -135,15 +135,15 @@ class Walk(RuleBasedStateMachine):
     @invariant()
     def the_machine_and_its_caller_agree(self) -> None:
         caller, consumer = self.caller, self.caller.consumer
-        assert consumer.braked == caller.braked
-        assert consumer.held == len(caller.unanswered)
+        assert consumer.is_stopped == caller.is_stopped
+        assert consumer.in_flight == len(caller.unanswered)
         assert (consumer.running is None) == (caller.run is None)
         assert 0 <= caller.attaches - caller.releases <= 1
 
     @invariant()
     def a_stopped_consumer_recalls_its_pull_and_any_other_makes_progress(self) -> None:
         caller = self.caller
-        if caller.braked:
+        if caller.is_stopped:
             assert caller.pull is None or caller.recalled
         else:
             assert caller.pull or caller.run or caller.unsettled or caller.timers

@@ -87,7 +87,7 @@ def test_a_seat_is_free_exactly_when_no_session_holds_it(
         for resource in SEATS:
             row = rows.get(resource)
             is_free = free(row, rows)
-            assert view.standing(resource, now) is (LeaseStatus.FREE if is_free else held)
+            assert view.status_of(resource, now) is (LeaseStatus.FREE if is_free else held)
             assert view.holder(resource, now) == ("" if is_free or row is None else row.node)
         for node in NODES:
             session = rows.get(f"node:{node}")
@@ -179,7 +179,7 @@ def test_an_ended_session_is_not_ended_again() -> None:
 def test_a_seat_with_an_unknown_session_counts_as_held() -> None:
     row = Lease(resource="seat:s", owner="x:1", node="x", epoch=1, session=1, revision=1)
     view = cache_of([row])
-    assert view.standing("seat:s", 0.0) is LeaseStatus.HELD
+    assert view.status_of("seat:s", 0.0) is LeaseStatus.HELD
 
 
 @pytest.mark.parametrize("epoch", [1, 6])
@@ -192,12 +192,12 @@ def test_a_seat_acquired_after_a_wipe_is_held_before_its_session_arrives(
     later = 10 * TIMING.ttl_s
     row = Lease(resource="seat:s", owner="a:7", node="a", epoch=1, session=epoch, revision=3)
     view.saw(row, later)
-    assert view.standing("seat:s", later) is LeaseStatus.HELD
-    assert view.standing("seat:s", 2 * later) is LeaseStatus.HELD
+    assert view.status_of("seat:s", later) is LeaseStatus.HELD
+    assert view.status_of("seat:s", 2 * later) is LeaseStatus.HELD
     view.saw(replace(session_of("a", 4), epoch=epoch, session=epoch), 2 * later)
-    assert view.standing("seat:s", 2 * later) is LeaseStatus.HELD
+    assert view.status_of("seat:s", 2 * later) is LeaseStatus.HELD
     view.saw(replace(session_of("a", 5), epoch=epoch, session=epoch, released=True), 2 * later)
-    assert view.standing("seat:s", 2 * later) is LeaseStatus.FREE
+    assert view.status_of("seat:s", 2 * later) is LeaseStatus.FREE
 
 
 @pytest.mark.parametrize("known", [{"epoch": 6}, {"epoch": 1, "released": True}])
@@ -210,10 +210,10 @@ def test_a_session_row_older_than_the_seats_row_does_not_free_it_for_a_ttl(
     row = Lease(resource="seat:s", owner="a:7", node="a", epoch=1, session=1, revision=5)
     later = 10 * TIMING.ttl_s
     view.saw(row, later)
-    assert view.standing("seat:s", later) is LeaseStatus.SILENT
+    assert view.status_of("seat:s", later) is LeaseStatus.SILENT
     assert view.holder("seat:s", later) == "a"
     view.saw(session_of("a", 4), later + 1)
-    assert view.standing("seat:s", later + 1) is LeaseStatus.HELD
+    assert view.status_of("seat:s", later + 1) is LeaseStatus.HELD
 
 
 def test_a_zombies_claim_is_free_after_a_ttl_or_a_renewal_of_the_next_session() -> None:
@@ -221,8 +221,8 @@ def test_a_zombies_claim_is_free_after_a_ttl_or_a_renewal_of_the_next_session() 
     row = Lease(resource="seat:s", owner="a:1", node="a", epoch=1, session=1, revision=5)
     after = replace(session_of("a", 4), epoch=2, session=2)
     view = cache_of([after, row])
-    assert view.standing("seat:s", TIMING.ttl_s - 0.1) is LeaseStatus.SILENT
-    assert view.standing("seat:s", TIMING.ttl_s) is LeaseStatus.FREE
+    assert view.status_of("seat:s", TIMING.ttl_s - 0.1) is LeaseStatus.SILENT
+    assert view.status_of("seat:s", TIMING.ttl_s) is LeaseStatus.FREE
     view = cache_of([after, row])
     view.saw(replace(after, revision=6), 5.0)
-    assert view.standing("seat:s", 5.0) is LeaseStatus.FREE
+    assert view.status_of("seat:s", 5.0) is LeaseStatus.FREE

@@ -90,12 +90,12 @@ def a_hold_leaves_its_fetch_at_the_broker(patch: Patches) -> None:
 @TIER.fault(seeds("L1", "stops", 2), lines=(272,))
 def a_dead_session_is_ended_late(patch: Patches) -> None:
     """A session that is not renewed is ended 4 s after its TTL."""
-    silent = LeaseCache._silent
+    silent = LeaseCache._is_overdue
 
     def later(view: LeaseCache, node: str, now: float) -> bool:
         return silent(view, node, now - 4.0)
 
-    patch.set(LeaseCache, "_silent", later)
+    patch.set(LeaseCache, "_is_overdue", later)
 
 
 @TIER.fault(seeds("L2", "busy", 2), lines=(272,))

@@ -135,19 +135,20 @@ async def actor_system():
 
 
 async def seat_runtime():
-    broker, seen = MemoryBroker().client("node-0"), []
+    broker, fetched, seen = MemoryBroker().client("node-0"), {}, []
     await broker.start()
 
     def read(delivery):
         text = delivery.body.decode()
+        fetched.setdefault(text[0], []).append(text)
         return ReceivedMessage(delivery=delivery, id=text, key=text[0], timestamp=None, event=text)
 
     async def run(partition):
-        seen.append([letter.event for letter in partition.letters])
+        seen.append(texts := fetched.pop(partition.key))
         assert partition.headroom == MAX_DELIVERIES - partition.attempt
         if partition.key == "e":
             await asyncio.Event().wait()
-        if len(partition.letters) == 2:
+        if len(texts) == 2:
             return PartialOutcome(done=("a1",), rest=Defer("later", retry_after_s=1))
         return Ack()
 
