@@ -202,12 +202,13 @@ class JetStreamWatch:
     def _check_heartbeats(self) -> None:
         """Replace the consumer if its heartbeats have stopped."""
         loop = asyncio.get_running_loop()
-        if self._pass is not None and loop.time() - self._last_s > SILENCE_S:
+        left_s = self._last_s + SILENCE_S - loop.time()
+        if self._pass is not None and left_s <= 0:
             if not self._live():
                 return
             log.info("store_watch_silent", bucket=self._bucket.name)  # as when its server restarts
             self._replace_consumer()
-        self._timer = loop.call_later(HEARTBEAT_S, self._check_heartbeats)
+        self._timer = loop.call_later(left_s if left_s > 0 else HEARTBEAT_S, self._check_heartbeats)
 
     def _live(self) -> bool:
         """Whether the watch is open. It closes when the client stops."""
