@@ -16,6 +16,9 @@ POLL_S: Final = 1.0
 MAX_INDEX_DELAY_S: Final = 60.0
 """The indexes are updated once this node has written no event for POLL_S, or else this often."""
 
+IDLE_POLL_S: Final = 10.0
+"""Replaces POLL_S while no event waits for the indexes, so that an idle node seldom wakes."""
+
 PRUNE_EVERY_S: Final = 3600.0
 
 
@@ -33,7 +36,7 @@ class Indexer:
         with_files: Callable[[], Awaitable[set[str]]],
         folder: Path | None,
     ) -> None:
-        self.chore = Chore("erasure-index", self._index_if_due, POLL_S, first_s=2 * POLL_S)
+        self.chore = Chore("erasure-index", self._index_if_due, self._poll_s, first_s=2 * POLL_S)
         self._tasks = tasks
         self._record = record
         self._erasers = erasers
@@ -71,6 +74,9 @@ class Indexer:
         if self._index is not None and now_s >= self._pruned_s + PRUNE_EVERY_S:
             self._pruned_s = now_s
             await self._index.prune()
+
+    def _poll_s(self) -> float:
+        return IDLE_POLL_S if self._count_at_last_index == self._count_at_last_poll else POLL_S
 
     async def _index_if_due(self) -> None:
         tasks = self._tasks
