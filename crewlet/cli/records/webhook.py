@@ -13,6 +13,7 @@ from crewlet.cli.common.node_client import ask
 from crewlet.cli.common.options import remote_options
 from crewlet.cli.common.output import Output
 from crewlet.cli.common.table import pairs
+from crewlet.common.text_files import NotText, decoded
 
 EPILOG = """\b
 Examples:
@@ -67,9 +68,9 @@ def send_test(data: Path, out: Output, payload: BinaryIO | None, **options: Any)
 
 def _text_of(payload: BinaryIO) -> str:
     try:
-        text = payload.read().decode()
-    except UnicodeDecodeError:
-        raise click.UsageError("the payload is not UTF-8") from None
+        text = decoded(payload.read())
+    except NotText as error:
+        raise click.UsageError(f"the payload, line {error.line}: {error}") from None
     if not text.strip():
         raise click.UsageError("the payload is empty")
     return text

@@ -18,6 +18,7 @@ from crewlet.cli.common.history import SECONDS, seconds
 from crewlet.cli.common.node_client import ask
 from crewlet.cli.common.options import examples, remote_options
 from crewlet.cli.common.output import Output, encode
+from crewlet.cli.common.stdin import text_of
 from crewlet.cli.common.table import Column
 from crewlet.cli.common.terminal import visible, visible_lines
 from crewlet.cli.tasks.draft_printer import DraftPrinter
@@ -247,12 +248,15 @@ def signal(
         read = sys.stdin.buffer.read(MAX_SIGNAL_BYTES + 1)
         if len(read) > MAX_SIGNAL_BYTES:
             raise click.UsageError(f"a signal's value has at most {MAX_SIGNAL_BYTES} bytes")
-        value = read.decode(errors="surrogateescape").removesuffix("\n")
+        value = text_of(read).removesuffix("\n").removesuffix("\r")
     try:
         sent = msgspec.json.decode(value) if is_json else value
         checked_signal(name, sent)
-    except msgspec.MsgspecError, UnicodeError, RecursionError:
-        raise click.UsageError("VALUE is not JSON; leave out --json to send a text") from None
+    except UnicodeError:
+        raise click.UsageError("VALUE is not UTF-8") from None
+    except (msgspec.MsgspecError, RecursionError) as error:
+        why = f"VALUE is not JSON ({error}); leave out --json to send a text"
+        raise click.UsageError(why) from None
     except NodeRefused as error:
         raise click.UsageError(str(error)) from None
     status = _print_status("task.signal", handle, id, data, out, name=name, value=sent)
