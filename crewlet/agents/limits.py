@@ -45,7 +45,7 @@ class Limits(Struct, frozen=True, kw_only=True):
     tokens: int = 0
     usd: float = 0.0
 
-    def reached(self, used: Progress) -> str:
+    def stop_reason(self, used: Progress) -> str:
         """Return why the model gets no further round, or ''."""
         if used.rounds >= self.rounds:
             return f"the model made no reply in {self.rounds} rounds"

@@ -20,7 +20,7 @@ from crewlet.agents.conversation.memory.history import (
     user_message,
     with_metadata,
 )
-from crewlet.agents.conversation.memory.kept import kept_of
+from crewlet.agents.conversation.memory.kept import fit_dialogue
 from crewlet.agents.conversation.memory.log_state import REFUSED, LogState
 from crewlet.agents.conversation.rows import End, Note, Said
 from crewlet.agents.models.reply import Call
@@ -43,13 +43,13 @@ def reading(text):
 
 @pytest.mark.parametrize("script", ["o1:30 i2:0.1", "i1:0.1 i2:30", "i1:0.1 r2:30"])
 def test_a_message_that_is_cut_gets_all_the_room_that_is_left(script):
-    kept = kept_of(conversation(script), 12_000)
+    kept = fit_dialogue(conversation(script), 12_000)
     assert 11_990 <= sum(bytes_of(one) for one in kept if not metadata_of(one).gap) <= 12_000
 
 
 def test_what_fits_exactly_stays_whole():
     said = conversation("o1:2 o2:2 o3:2 o4:2")
-    assert kept_of(said, sum(map(bytes_of, said))) == said
+    assert fit_dialogue(said, sum(map(bytes_of, said))) == said
 
 
 def test_a_strangers_message_needs_room_for_its_fence():
@@ -70,7 +70,7 @@ def test_an_answer_after_a_comment_keeps_the_rank_of_the_persons_message():
 def test_a_long_thread_that_was_only_read_leaves_room_for_the_new_message():
     thread = user_message("." * 8000, Metadata(background=True))
     new = user_message("!" * 8000, Metadata(trusted=True))
-    assert new in kept_of([new, thread], 12_000)
+    assert new in fit_dialogue([new, thread], 12_000)
 
 
 def test_a_cut_takes_the_middle_and_leaves_a_persons_short_words_whole():
@@ -204,4 +204,4 @@ def test_only_trusted_mail_notes_and_own_words_count_as_told_by_people():
 def test_a_persons_words_beside_a_quotation_are_kept_like_any_of_their_messages():
     quoting = user_message("> the log\n\nUse tabs", Metadata(words="Use tabs", said_at=NOW))
     said = [*conversation("i1:0.1"), quoting, *conversation("o2:5 o3:5 o4:5 o5:5 o6:5")]
-    assert quoting in kept_of(said, 12_000)
+    assert quoting in fit_dialogue(said, 12_000)

@@ -19,7 +19,7 @@ LIMITS = Limits(rounds=10, tokens=1000, usd=2.0)
     ],
 )
 def test_a_turn_gets_no_round_beyond_a_limit(used, reached):
-    why = LIMITS.reached(used)
+    why = LIMITS.stop_reason(used)
     assert reached in why and bool(why) == bool(reached)
 
 
@@ -40,7 +40,7 @@ def test_the_last_answer_is_asked_for_while_it_still_fits(used, is_last):
 
 def test_a_limit_of_zero_is_none():
     limits, used = Limits(rounds=10), Progress(tokens=10**9, usd=10**3)
-    assert (limits.reached(used), limits.nearly_spent(used)) == ("", False)
+    assert (limits.stop_reason(used), limits.nearly_spent(used)) == ("", False)
 
 
 def test_each_budget_above_a_part_covers_it_and_only_a_person_takes_it_out():

@@ -5,6 +5,7 @@ the last rounds. The cut lies between two rounds, so a call stays with its resul
 """
 
 from collections.abc import Callable, Sequence
+from datetime import datetime
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -21,7 +22,7 @@ from crewlet.agents.conversation.memory.history import (
     request_messages,
     user_message,
 )
-from crewlet.agents.conversation.memory.kept import SHORT_BYTES, kept_of
+from crewlet.agents.conversation.memory.kept import SHORT_BYTES, fit_dialogue
 from crewlet.agents.conversation.memory.log_state import calls_of, images_of, without_images
 from crewlet.agents.conversation.memory.situation import NOTES, latest_by_topic
 from crewlet.agents.limits import Progress
@@ -39,13 +40,13 @@ if TYPE_CHECKING:
     from crewlet.agents.models import ModelChain
 
 COMPACT_AT: Final = 0.75
-ENOUGH: Final = 0.6
+COMPACT_TO: Final = 0.6
 """Shares of the context: compaction starts above the first and stops below the second."""
 
-WORTH_A_SUMMARY: Final = 0.1
+MIN_SAVED_SHARE: Final = 0.1
 """A smaller share of the context is not summarised, so that not every round pays for a summary."""
 
-PINNED_SHARE: Final = 0.25
+VERBATIM_SHARE: Final = 0.25
 """The share of the context that keeps earlier messages word for word, beside the summary."""
 
 FULL_SHARE: Final = 0.9
@@ -62,7 +63,7 @@ MAX_IMAGE_CHARS: Final = 8_000_000
 
 KEPT_ROUNDS: Final = 4
 """How many of the latest rounds a compaction leaves unchanged, if they fit."""
-LINE_CHARS: Final = 160
+OLD_RESULT_CHARS: Final = 160
 REMOVED: Final = " [the rest of this old result was removed]"
 
 SUMMARISE: Final = """\
@@ -94,13 +95,13 @@ class Compactor:
         self, turn: Turn, conversation: ConversationLog, chain: ModelChain, briefing: FixedParts
     ) -> None:
         self._turn = turn
-        self._log = conversation
+        self._conversation = conversation
         self._chain = chain
         self._briefing = briefing
         self._tool_bytes = sum(map(size_of, briefing.definitions))
         self._bytes_per_token = float(BYTES_PER_TOKEN)
         self._refused_bytes = float("inf")  # the context's size, as the last refusal shows it
-        self._tried_smaller = False
+        self._has_tried_smaller = False
         self._built: tuple[int, list[Json], int] = (-1, [], 0)  # log position, messages, bytes
 
     @property
@@ -113,9 +114,9 @@ class Compactor:
 
     def request(self) -> list[Json]:
         """The messages of the next request. They are kept until the log has a new row."""
-        if self._built[0] != self._log.last:
-            sent = request_messages(self._briefing.system, self._log.messages)
-            self._built = self._log.last, sent, self._tool_bytes + sum(map(size_of, sent))
+        if self._built[0] != self._conversation.last:
+            sent = request_messages(self._briefing.system, self._conversation.messages)
+            self._built = self._conversation.last, sent, self._tool_bytes + sum(map(size_of, sent))
         return self._built[1]
 
     def _size(self) -> int:
@@ -135,9 +136,9 @@ class Compactor:
         texts = (one.get("content") or "" for one in self.request())
         return self._tool_bytes + sum(len(text.encode(errors="replace")) for text in texts)
 
-    def measured(self, input_tokens: int, progress: Progress) -> Progress:
+    def note_input_tokens(self, input_tokens: int, progress: Progress) -> Progress:
         """Learn from the answer to the current request how many bytes make a token."""
-        self._tried_smaller = False
+        self._has_tried_smaller = False
         if not input_tokens:
             return progress
         self._bytes_per_token = min(max(self._size() / input_tokens, 1.0), 6.0)
@@ -156,57 +157,67 @@ class Compactor:
         log.warning("prompt_truncated", seat=self._turn.seat.handle, why=reason, fix=FIX_TRUNCATED)
         return ModelError("too_long", reason, FIX_TRUNCATED, context_tokens=tokens)
 
-    async def make_room(self, progress: Progress) -> ModelError | None:
+    async def compact_if_needed(self, progress: Progress) -> ModelError | None:
         """Compact the log if the next request would exceed COMPACT_AT of the context.
 
         Returns an error only if a summary is needed and no model is available.
         """
-        messages = self._log.messages
+        messages = self._conversation.messages
         if cut := cut_for_images(messages):
-            await self._log.replace(cut, list(map(without_images, messages[:cut])))
-        if self._size() <= COMPACT_AT * self._context_bytes:
+            await self._conversation.replace(cut, list(map(without_images, messages[:cut])))
+        context_bytes = self._context_bytes
+        if self._size() <= COMPACT_AT * context_bytes:
             return None
         if not progress.rounds and self._fixed_prompt_fills_context():
-            return None  # the refusal will hold the seat, so keep the history
-        context = self._context_bytes
-        failure = await self._compact(KEPT_ROUNDS, progress, context)
-        # If that was too little, keep one round. A turn without rounds may then keep none.
-        for kept in (1,) if self._log.rounds else (1, 0):
-            if (
-                failure is None and self._size() > FULL_SHARE * context
-            ):  # a server might cut it silently
-                failure = await self._compact(kept, progress, context)
+            # No compaction can help. The model will refuse the request, and the seat will be held
+            # until its prompt is shorter. It should still have its history then.
+            return None
+        failure = await self._compact_once(KEPT_ROUNDS, progress, context_bytes)
+        # A server may silently cut a request that nearly fills the context, so keep fewer rounds.
+        # The running turn's last round stays, because the model has yet to read its results.
+        fewer_rounds = (1,) if self._conversation.rounds else (1, 0)
+        for kept_rounds in fewer_rounds:
+            if failure is not None or self._size() <= FULL_SHARE * context_bytes:
+                break
+            failure = await self._compact_once(kept_rounds, progress, context_bytes)
         return failure
 
-    async def after_refusal(self, error: ModelError, progress: Progress) -> ModelError | None:
+    async def compact_after_refusal(
+        self, error: ModelError, progress: Progress
+    ) -> ModelError | None:
         """Compact the log after a refused request, if its size may be the cause.
 
         Returns None if the model should be asked again, and otherwise the error that stands.
         """
+        size = self._size()
         if error.kind != "too_long":
-            if not error.try_smaller or self._tried_smaller:
+            if not error.try_smaller or self._has_tried_smaller:
                 return error
-            self._tried_smaller = True
-            return await self._shrink(COMPACT_AT * self._size(), progress)
-        before = self._size()
-        self._refused_bytes = min(before, error.context_tokens * self._bytes_per_token or before)
+            self._has_tried_smaller = True
+            return await self._compact_until_it_fits(progress, context_bytes=size)
+        stated_bytes = error.context_tokens * self._bytes_per_token
+        self._refused_bytes = min(size, stated_bytes) if stated_bytes else size
         if self._fixed_prompt_fills_context():
-            return self._hold(error)
-        if (failure := await self._shrink(COMPACT_AT * self._context_bytes, progress)) is not None:
+            return self._fixed_prompt_error(error)
+        failure = await self._compact_until_it_fits(progress, self._context_bytes)
+        if failure is not None:
             return failure
-        if self._size() <= (1 - WORTH_A_SUMMARY) * before:
+        if self._size() <= (1 - MIN_SAVED_SHARE) * size:
             return None
         # Compaction has saved too little. If even a request without history is too long, no turn
         # of this seat can work, so the seat is held.
-        return error if progress.rounds or await self._fixed_prompt_fits() else self._hold(error)
+        if progress.rounds or await self._fixed_prompt_fits():
+            return error
+        return self._fixed_prompt_error(error)
 
-    async def _shrink(self, max_bytes: float, progress: Progress) -> ModelError | None:
-        """Compact with fewer and fewer kept rounds, down to none."""
-        for kept in (KEPT_ROUNDS, 1, 0):
-            if (failure := await self._compact(kept, progress, max_bytes / COMPACT_AT)) is not None:
+    async def _compact_until_it_fits(
+        self, progress: Progress, context_bytes: float
+    ) -> ModelError | None:
+        """Keep fewer and fewer rounds, until the request is within COMPACT_AT of the context."""
+        for kept_rounds in (KEPT_ROUNDS, 1, 0):
+            failure = await self._compact_once(kept_rounds, progress, context_bytes)
+            if failure is not None or self._size() <= COMPACT_AT * context_bytes:
                 return failure
-            if self._size() <= max_bytes:
-                break
         return None
 
     # -- the part of a request that no compaction shortens ---------------------------------
@@ -236,7 +247,7 @@ class Compactor:
             found = await self._chain.complete(self._turn, request, briefing.definitions)
         return isinstance(found, ModelReply) or found.kind != "too_long"
 
-    def _hold(self, error: ModelError) -> ModelError:
+    def _fixed_prompt_error(self, error: ModelError) -> ModelError:
         """Return the error that holds the seat, because its fixed prompt alone is too long."""
         per_token = min(self._bytes_per_token, SCHEMA_BYTES_PER_TOKEN)
         tokens = {name: int(size / per_token) for name, size in self._fixed_parts().items()}
@@ -244,40 +255,47 @@ class Compactor:
 
     # -- compaction -------------------------------------------------------------------------
 
-    async def _compact(self, kept: int, progress: Progress, context: float) -> ModelError | None:
-        """Shorten all but the last `kept` rounds, for a context of `context` bytes.
+    async def _compact_once(
+        self, kept_rounds: int, progress: Progress, context_bytes: float
+    ) -> ModelError | None:
+        """Shorten the results before the last rounds. If that is too little, summarise that part.
 
         Returns the error if a summary is needed and no model is available.
         """
-        messages = self._log.messages
-        cut = cut_before(messages, kept)
+        messages = self._conversation.messages
+        cut = cut_before(messages, kept_rounds)
         old = messages[:cut]
-        rest = messages[cut:]
-        short = with_short_results(old)
-        is_enough = self._request_bytes([*short, *rest]) <= ENOUGH * context
-        room = PINNED_SHARE * context
-        if not kept and (free := FULL_SHARE * context - self._request_bytes(rest)) > 0:
+        recent = messages[cut:]
+        shortened = with_short_results(old)
+        is_enough = self._request_bytes([*shortened, *recent]) <= COMPACT_TO * context_bytes
+        room = VERBATIM_SHARE * context_bytes
+        free = 0 if kept_rounds else FULL_SHARE * context_bytes - self._request_bytes(recent)
+        if free > 0:
             room = min(room, free / 2)  # a long new input comes before what was said earlier
-        pinned = _pinned_messages(messages, cut, room)
-        saved = sum(map(size_of, short)) - sum(map(size_of, pinned))
-        if is_enough or saved < WORTH_A_SUMMARY * context:
-            if short != old:
-                await self._replace(cut, short, self._announce_start(), summarised=False)
+        verbatim = _verbatim_messages(messages, cut, room)
+        saved_by_summary = sum(map(size_of, shortened)) - sum(map(size_of, verbatim))
+        if is_enough or saved_by_summary < MIN_SAVED_SHARE * context_bytes:
+            if shortened != old:
+                await self._replace(cut, shortened, self._announce_start(), summarised=False)
             return None
         before = self._announce_start()
-        # The briefing stays beside the summary. Inside it, no erasure would find a lesson's words.
-        work = [one for one in old if metadata_of(one).topic != NOTES]
-        summary = await self._summary(work, int(context / 2))
+        # The seat's notes quote its lessons, which a person can erase. An erasure finds them in the
+        # notes, but not in a model's paraphrase. So the notes are among `verbatim` instead.
+        to_summarise = [one for one in old if metadata_of(one).topic != NOTES]
+        summary = await self._summary(to_summarise, int(context_bytes / 2))
         if isinstance(summary, ModelError):
             return summary
-        text = "\n\n".join(filter(None, [summary, self._log.writes_text()]))
-        # A summary expires with the oldest text that it may repeat.
-        start = self._log.state.start
-        dates = [start.at if start else None, *(metadata_of(one).said_at for one in old)]
-        said_at = min(filter(None, dates), default=None)
-        meta = Metadata(kind="summary", progress=progress, said_at=said_at)
-        await self._replace(cut, [user_message(text, meta), *pinned], before, summarised=True)
+        text = "\n\n".join(filter(None, [summary, self._conversation.writes_text()]))
+        # A summary expires with the oldest text that it may repeat, so it gets that text's date.
+        meta = Metadata(kind="summary", progress=progress, said_at=self._oldest_date(old))
+        await self._replace(cut, [user_message(text, meta), *verbatim], before, summarised=True)
         return None
+
+    def _oldest_date(self, messages: Sequence[Json]) -> datetime | None:
+        """The start of the earliest turn that these messages or the running turn belong to."""
+        start = self._conversation.state.start
+        dates = [start.at if start else None, *(metadata_of(one).said_at for one in messages)]
+        return min(filter(None, dates), default=None)
 
     def _announce_start(self) -> int:
         """Publish that a compaction starts, and return the request's tokens."""
@@ -285,7 +303,7 @@ class Compactor:
         return tokens
 
     async def _replace(self, cut: int, new: Sequence[Json], before: int, summarised: bool) -> None:
-        await self._log.replace(cut, new)
+        await self._conversation.replace(cut, new)
         sizes = {"tokens_before": before, "tokens_after": self._tokens()}
         self._publish(CompactionCompleted, **sizes, summarised=summarised)
 
@@ -342,16 +360,16 @@ def _request(messages: Sequence[Json], max_bytes: int) -> list[Json]:
     ]
 
 
-def cut_before(messages: Sequence[Json], kept: int) -> int:
-    """Return the index at which the last `kept` rounds start; 0 if there are fewer.
+def cut_before(messages: Sequence[Json], rounds: int) -> int:
+    """Return the index at which the last `rounds` rounds start; 0 if there are fewer.
 
-    With `kept` 0, return where the turn's newest input starts, which is never summarised.
+    For 0 rounds, return where the turn's newest input starts, which is never summarised.
     """
-    if not kept:
+    if not rounds:
         ends = (n + 1 for n, one in enumerate(messages) if one["role"] != "user")
         return _start_of_input(messages, max(ends, default=0))
     starts = [n for n, one in enumerate(messages) if one["role"] == "assistant"]
-    return starts[-kept] if len(starts) >= kept else 0
+    return starts[-rounds] if len(starts) >= rounds else 0
 
 
 def _start_of_input(messages: Sequence[Json], first: int) -> int:
@@ -361,8 +379,8 @@ def _start_of_input(messages: Sequence[Json], first: int) -> int:
     skipped.
     """
     metas = map(metadata_of, takewhile(lambda one: one["role"] == "user", messages[first:]))
-    ends = (n + 1 for n, meta in enumerate(metas, first) if meta.said_at or meta.background)
-    return max(ends, default=first)
+    skipped = (n for n, meta in enumerate(metas, first) if meta.is_carried_over or meta.background)
+    return max(skipped, default=first - 1) + 1
 
 
 async def halve_earlier(conversation: ConversationLog) -> bool:
@@ -373,10 +391,10 @@ async def halve_earlier(conversation: ConversationLog) -> bool:
     messages = conversation.messages
     cut = _start_of_input(messages, conversation.turn_index)
     size = sum(map(bytes_of, messages[:cut]))
-    shorter = _pinned_messages(messages, cut, size / 2)
+    shorter = _verbatim_messages(messages, cut, size / 2)
     saved = sum(map(size_of, request_messages("", messages[:cut])))
     saved -= sum(map(size_of, request_messages("", shorter)))
-    if saved < max(SHORT_BYTES, WORTH_A_SUMMARY * sum(map(bytes_of, messages))):
+    if saved < max(SHORT_BYTES, MIN_SAVED_SHARE * sum(map(bytes_of, messages))):
         return False
     await conversation.replace(cut, shorter)
     return True
@@ -402,14 +420,14 @@ def cut_for_images(messages: Sequence[Json]) -> int:
 def with_short_results(messages: Sequence[Json]) -> list[Json]:
     """Reduce each long tool result to one line, without its images."""
     return [
-        {**one, "content": " ".join(one["content"].split())[:LINE_CHARS] + REMOVED}
-        if one["role"] == "tool" and len(one["content"]) > LINE_CHARS + len(REMOVED)
+        {**one, "content": " ".join(one["content"].split())[:OLD_RESULT_CHARS] + REMOVED}
+        if one["role"] == "tool" and len(one["content"]) > OLD_RESULT_CHARS + len(REMOVED)
         else one
         for one in map(without_images, messages)
     ]
 
 
-def _pinned_messages(messages: Sequence[Json], cut: int, max_bytes: float) -> list[Json]:
+def _verbatim_messages(messages: Sequence[Json], cut: int, max_bytes: float) -> list[Json]:
     """Return the messages from before `cut` that stay beside a summary.
 
     Those are what was said, within `max_bytes`, and the latest text on each topic of the situation.
@@ -418,12 +436,12 @@ def _pinned_messages(messages: Sequence[Json], cut: int, max_bytes: float) -> li
     """
     said = [one for one in as_inputs(said_in(messages[:cut])) if not _is_digest(metadata_of(one))]
     topics = [messages[n] for n in sorted(latest_by_topic(messages).values()) if n < cut]
-    return [*kept_of(said, int(max_bytes)), *topics]
+    return [*fit_dialogue(said, int(max_bytes)), *topics]
 
 
 def _is_digest(meta: Metadata) -> bool:
-    """Whether the message is an earlier summary or list of writes. The next summary replaces it."""
-    return meta.kind == "summary" or (meta.own and meta.renewed)
+    """Whether the message only sums up earlier work, so that the next summary replaces it."""
+    return meta.kind == "summary" or meta.lists_writes
 
 
 def transcript(messages: Sequence[Json], max_bytes: int) -> str:

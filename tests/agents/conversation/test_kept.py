@@ -17,7 +17,7 @@ from crewlet.agents.conversation.memory.history import (
     user_message,
     user_text,
 )
-from crewlet.agents.conversation.memory.kept import ANSWERED, GAP, kept_of
+from crewlet.agents.conversation.memory.kept import ANSWERED, GAP, fit_dialogue
 from crewlet.agents.conversation.memory.log_state import REFUSED, LogState
 from crewlet.agents.conversation.rows import (
     Begun,
@@ -85,7 +85,7 @@ def names(kept):
     ],
 )
 def test_what_stays_in_12_kb(script, kept):
-    assert names(kept_of(conversation(script), 12_000, NOW)) == kept
+    assert names(fit_dialogue(conversation(script), 12_000, NOW)) == kept
 
 
 @pytest.mark.certifies(1902, 1903)
@@ -95,7 +95,7 @@ def test_any_conversation_stays_in_its_room_and_order_and_names_its_gap():
         words = [f"{rng.choice('iioaarn')}{n}:{rng.choice((0.05, 1, 9))}" for n in range(1, 12)]
         said = conversation(" ".join(["i0:1", *words]))
         room = rng.choice((0, 300, 4000, 20_000, 64_000))
-        kept = [one for one in kept_of(said, room) if one["content"] != ANSWERED]
+        kept = [one for one in fit_dialogue(said, room) if one["content"] != ANSWERED]
         texts = [one for one in kept if one["content"] != GAP]
         assert sum(map(bytes_of, texts)) <= room
         assert len(kept) - len(texts) == (texts != said)

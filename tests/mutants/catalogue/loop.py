@@ -107,7 +107,7 @@ def remembered_text_loses_its_fence(patch: Patches) -> None:
 @TIER.fault(f"{LATER}compaction_keeps_the_task_and_its_correction[failed]", lines=(1902,))
 def compaction_keeps_only_the_last_message(patch: Patches) -> None:
     """After a failed summary, only "Go on" is left."""
-    patch.set(compaction, "kept_of", lambda said, room, since=None: said[-1:])
+    patch.set(compaction, "fit_dialogue", lambda said, room, since=None: said[-1:])
 
 
 @TIER.fault(f"{LATER}a_seat_without_tools_reads_on_in_a_gap", lines=(1903,))

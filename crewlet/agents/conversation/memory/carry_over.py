@@ -22,7 +22,7 @@ from crewlet.agents.conversation.memory.history import (
     user_message,
     with_fields,
 )
-from crewlet.agents.conversation.memory.kept import MAX_BYTES, kept_of
+from crewlet.agents.conversation.memory.kept import MAX_BYTES, fit_dialogue
 from crewlet.agents.conversation.memory.log_state import (
     CACHED_FOR,
     EARLIER,
@@ -77,7 +77,7 @@ def next_start(
         dialogue = refusals.without_suspects([*dialogue, *said_in_turn(state)], earlier)
         last = []
     listed = earlier[:-1] if is_whole else earlier
-    kept = kept_of(dialogue, room_for(affordable, earlier), since)
+    kept = fit_dialogue(dialogue, room_for(affordable, earlier), since)
     writes = _writes([one for one in listed if one.at >= since], kept)
     return replace(row, previous=(*kept, *writes, *last), whole=len(earlier))
 
@@ -92,7 +92,7 @@ def expiry(state: LogState, now: datetime, retention: timedelta) -> Replaced | N
     if not ends:
         return None
     old = state.messages[: max(state.turn_index, *ends)]
-    kept = kept_of(said_in(old), MAX_BYTES, since)
+    kept = fit_dialogue(said_in(old), MAX_BYTES, since)
     own = old[state.turn_index :]
     # A summary has expired with its oldest text.
     if any(metadata_of(one).kind == "summary" for one in own):
@@ -128,8 +128,7 @@ def whole_since(start: Start) -> datetime:
 def _split_at_last_turn(state: LogState, start: Start) -> tuple[list[Message], list[Message]]:
     """Split the messages into those of earlier turns and those of the last turn.
 
-    Their position is not enough to tell, because a compaction mixes the two. A message that has a
-    date (`said_at`) is an earlier turn's.
+    Their position is not enough to tell, because a compaction mixes the two.
     """
     older: list[Message] = []
     last: list[Message] = []
@@ -138,7 +137,7 @@ def _split_at_last_turn(state: LogState, start: Start) -> tuple[list[Message], l
         if meta.kind == "summary" and meta.said_at is None:  # a stored summary may lack its date
             oldest = state.earlier[0].at if state.earlier else start.at
             older.append(with_fields(message, said_at=oldest, cut=True))
-        elif index < state.turn_index or meta.said_at or meta.gap:
+        elif index < state.turn_index or meta.is_carried_over or meta.gap:
             older.append(message)
         elif message.get("tool_calls") and state.answer and message.get("content") == state.answer:
             last.append(with_fields(message, spoken=True))

@@ -66,7 +66,8 @@ class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     words: str = ""
     """What follows the data tags, such as a person's own words in the message."""
     said_at: datetime | None = None
-    """The start of the message's turn, once that turn is over."""
+    """The start of the message's turn, once that turn is over. A summary has that of its oldest
+    part."""
     insiders: bool = False
     """Insiders sent it, or the message that it answers."""
     own: bool = False
@@ -89,6 +90,16 @@ class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """On the notice of a gap: the size in bytes that the conversation has outgrown."""
     refused: str = ""
     """The text that the provider has refused, and that this hint replaces. It is never sent."""
+
+    @property
+    def is_carried_over(self) -> bool:
+        """Whether an earlier turn or a compaction has left the message."""
+        return self.said_at is not None
+
+    @property
+    def lists_writes(self) -> bool:
+        """Whether the message is the node's list of the writing calls of earlier turns."""
+        return self.own and self.renewed
 
 
 def with_metadata(message: Json, meta: Metadata) -> Json:

@@ -42,7 +42,9 @@ The messages above that lack an answer were answered in earlier turns. Do not do
 unless a later message calls for it."""
 
 
-def kept_of(dialogue: Sequence[Message], room: int, since: datetime | None = None) -> list[Message]:
+def fit_dialogue(
+    dialogue: Sequence[Message], room: int, since: datetime | None = None
+) -> list[Message]:
     """Return what stays of `dialogue` in `room` bytes, with a notice at the first gap.
 
     Nothing from before `since` stays. The rest stays whole until it outgrows the room. From then on
@@ -107,7 +109,7 @@ def _choose_by_rank(dialogue: Mapping[int, Message], size: int) -> dict[int, Mes
     """
     metas = {index: metadata_of(dialogue[index]) for index in reversed(list(dialogue))}
     inputs = [index for index in metas if not is_reaction(dialogue[index])]
-    running = [index for index in inputs if metas[index].said_at is None]
+    running = [index for index in inputs if not metas[index].is_carried_over]
     first = [index for index in inputs if not metas[index].kind][-1:]
     insiders = [
         index for index in inputs if is_of_insiders(metas[index]) or metas[index].background
