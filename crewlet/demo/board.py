@@ -96,25 +96,29 @@ def _apply(items: dict[int, Json], action: Json) -> None:
         _item(items, action["number"], "issue")["labels"].append(action["label"])
     elif name == "assign":
         _item(items, action["number"], "issue")["assignee"] = action["login"]
-    else:
-        _apply_to_pull(items, _item(items, action["number"], "pull"), action)
-
-
-def _apply_to_pull(items: dict[int, Json], pull: Json, action: Json) -> None:
-    """Apply a push, a review or a merge. A push voids the review, and a merge closes the issue."""
-    if pull["state"] != "open":
-        raise Refused(f"#{pull['number']} is already merged")
-    if action["action"] == "push":
+    elif name == "push":
+        pull = _open_pull(items, action["number"])
         pull["files"] |= action["files"]
-        pull["review"] = ""
-    elif action["action"] == "review":
+        pull["review"] = ""  # it was of the earlier files
+    elif name == "review":
+        pull = _open_pull(items, action["number"])
         pull["review"] = "approved" if action["approve"] else "changes_requested"
-        pull["comments"].append({"by": action["by"], "text": action["text"]})
-    elif pull["review"] != "approved":
-        raise Refused(f"#{pull['number']} has no approving review")
-    else:
+        pull["comments"].append({"by": by, "text": action["text"]})
+    elif name == "merge":
+        pull = _open_pull(items, action["number"])
+        if pull["review"] != "approved":
+            raise Refused(f"#{pull['number']} has no approving review")
         pull["state"] = "merged"
         items[pull["closes"]]["state"] = "closed"
+    else:
+        raise Refused(f"the board has no action {name!r}")
+
+
+def _open_pull(items: dict[int, Json], number: int) -> Json:
+    pull = _item(items, number, "pull")
+    if pull["state"] != "open":
+        raise Refused(f"#{number} is already merged")
+    return pull
 
 
 def _item(items: dict[int, Json], number: int, kind: str = "") -> Json:

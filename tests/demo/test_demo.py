@@ -137,6 +137,16 @@ def test_the_board_refuses_a_wrong_call_and_drops_half_a_line(tmp_path):
     assert len(board.actions()) == 3
 
 
+def test_the_board_takes_no_unknown_action_for_a_merge(tmp_path):
+    board = Board(tmp_path / "board")
+    board.add("open_issue", "ann", title="t", body="b")
+    board.add("open_pull_request", "dev", title="t", closes=12, files={})
+    board.add("review", "qa", number=13, approve=True, text="Fine")
+    with pytest.raises(Refused, match="no action 'close'"):
+        board.add("close", "qa", number=13)
+    assert [item["state"] for item in board.items()] == ["open", "open"]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGKILL], ids=["ctrl-c", "kill"])
 def test_up_continues_after_each_stop_and_repeats_nothing(tmp_path, stop):
