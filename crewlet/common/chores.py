@@ -62,10 +62,9 @@ class Chore:
     """Set it to end a wait early. If it is set during a round, another round follows."""
     linger_s: float = 0.0
     """The wait after a wake, so that one round serves a burst of them."""
-    is_endless: bool = False
-    """Whether a round runs until it is cancelled, as one that follows a watch does."""
-    is_once: bool = False
-    """Whether the chore ends with its first success."""
+    runs_until_cancelled: bool = False
+    """For a round that has no end of its own, such as one that follows a watch."""
+    ends_on_success: bool = False
 
 
 class Failure(Struct, frozen=True, kw_only=True):
@@ -123,7 +122,7 @@ class Chores:
                 period_s = chore.every_s() if callable(chore.every_s) else chore.every_s
                 if run.failure is not None:
                     await _back_off(chore, run.failure, period_s)
-                elif chore.is_once:
+                elif chore.ends_on_success:
                     return
                 else:
                     await _wait(chore, period_s)
@@ -175,7 +174,7 @@ class Chores:
 
         An endless round never returns, so it counts as a success once it has run for RECOVERED_S.
         """
-        if run.chore.is_endless and run.round_began is not None:
+        if run.chore.runs_until_cancelled and run.round_began is not None:
             has_recovered = self._clock.monotonic() - run.round_began >= RECOVERED_S
             return None if has_recovered else run.failure
         return run.failure

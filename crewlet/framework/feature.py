@@ -81,7 +81,9 @@ class Singleton:
                 await self.run(lease)
 
         if self.every_s is None:
-            return Chore(self.name, partial(self.run, lease), RESTART_PAUSE_S, is_endless=True)
+            return Chore(
+                self.name, partial(self.run, lease), RESTART_PAUSE_S, runs_until_cancelled=True
+            )
         return Chore(self.name, run_if_held, self.every_s, first_s=self.first_s)
 
 

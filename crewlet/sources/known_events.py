@@ -8,6 +8,10 @@ from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Final
 
+# Each vendor's table maps objects to their actions, both separated by spaces. Every pair is one
+# event type: {"issues label": "edited deleted"} stands for `issues.edited`, `label.edited` and two
+# more. The action `-` gives the object's name alone, and `*` is any action that the sender chooses.
+
 _CRUD: Final = "created updated deleted"
 _EDITS: Final = "created edited deleted"
 _THREAD: Final = "edited closed reopened labeled unlabeled locked unlocked"
@@ -142,9 +146,9 @@ _TABLES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "tracker": (".", _TRACKER),
     "pages": (".", _PAGES),
 }
-"""Each vendor's separator, and its objects mapped to their actions. `-` is no action."""
+"""Each vendor's separator between object and action, and its table."""
 
-_HARMLESS: Final = (
+_HARMLESS_PATTERNS: Final = (
     # Reactions, reading and following
     "reaction_added reaction_removed emoji emoji.* *_liked *_viewed star.* watch.* "
     "app_home_opened member_joined_channel member_left_channel message.channel_join "
@@ -159,7 +163,7 @@ _HARMLESS: Final = (
 
 def is_harmless(event_type: str) -> bool:
     """Whether a person's event of this type, such as `reaction_added`, can be no objection."""
-    return any(fnmatchcase(event_type, pattern) for pattern in _HARMLESS.split())
+    return any(fnmatchcase(event_type, pattern) for pattern in _HARMLESS_PATTERNS.split())
 
 
 def event_names(vendor: str) -> tuple[str, ...]:

@@ -88,7 +88,7 @@ def test_an_endless_round_ends_the_failure_by_lasting():
                 raise ExceptionGroup("of a task group", [errors.pop()])
             await asyncio.Event().wait()
 
-        async with running(Chore("watch", follow, 1, is_endless=True)) as chores:
+        async with running(Chore("watch", follow, 1, runs_until_cancelled=True)) as chores:
             await asyncio.sleep(30)
             assert [one.error for one in chores.failing()] == ["KeyError: 'x'"]
             await asyncio.sleep(60)

@@ -20,7 +20,7 @@ from crewlet.broker.jetstream.dead_letters import DeadLetters
 from crewlet.broker.jetstream.seats import stream as seat_stream
 from crewlet.broker.jetstream.seats.attempt_rows import SettledRanges
 from crewlet.broker.jetstream.wire.api import (
-    MEETS_ANOTHER,
+    CONCURRENT_WRITE,
     STREAM_MISSING,
     WRONG_SEQUENCE,
     ApiError,
@@ -290,7 +290,7 @@ async def test_each_client_learns_which_mailboxes_exist():
 
 
 @pytest.mark.parametrize(
-    ("refusals", "error"), [([OTHER_ERROR], ApiError), ([MEETS_ANOTHER] * 1000, Unavailable)]
+    ("refusals", "error"), [([OTHER_ERROR], ApiError), ([CONCURRENT_WRITE] * 1000, Unavailable)]
 )
 @virtual
 async def test_a_mailbox_exists_only_once_its_marker_is_stored(refusals, error):
@@ -299,7 +299,7 @@ async def test_a_mailbox_exists_only_once_its_marker_is_stored(refusals, error):
     with pytest.raises(error):
         await stream.mark(DEV)
     assert not await stream.exists(DEV)
-    server.refusals = [MEETS_ANOTHER] * 2
+    server.refusals = [CONCURRENT_WRITE] * 2
     assert await stream.mark(DEV) and await stream.has_marker(DEV)
 
 

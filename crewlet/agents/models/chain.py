@@ -163,7 +163,7 @@ class ModelChain:
                     self._answered = model
                     return reply
                 error = reply
-                if self._may_be_too_long(turn, model, error, RequestSize.of(messages, tools)):
+                if self._take_shorter_try(turn, model, error, RequestSize.of(messages, tools)):
                     return structs.replace(error, try_smaller=True)
                 # Do not skip a model for an error of this request or its tools, because other
                 # seats may share this chain.
@@ -176,13 +176,12 @@ class ModelChain:
                 _record_fallback(turn, phase, model, following, error, cooldown is not None)
         return chain_error(errors)
 
-    def _may_be_too_long(
+    def _take_shorter_try(
         self, turn: Turn, model: Model, error: ModelError, size: RequestSize
     ) -> bool:
-        """Whether the refused request should be tried again with a shorter conversation.
+        """Use up the turn's one try with a shorter conversation, and return True if it was left.
 
-        That is so once in a turn, if the conversation is larger than any that the model has
-        accepted.
+        Only a conversation that is larger than any that the model has accepted gets that try.
         """
         if error.cause != "conversation" or (turn.turn_id, model) in self._shortened:
             return False

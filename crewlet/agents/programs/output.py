@@ -125,7 +125,7 @@ class Follower:
                     self._text = (self._text + piece)[:MAX_LINE_BYTES]
                     continue
                 yield from self._flushed()
-                yield from map(self._numbered, filter(self._is_new, self._preset.rows(value)))
+                yield from map(self._numbered, filter(self._track, self._preset.rows(value)))
         self._line += rest[: MAX_LINE_BYTES - len(self._line)]
 
     def _flushed(self) -> Iterator[Output]:
@@ -134,7 +134,7 @@ class Follower:
         if text:
             yield self._numbered(Output(kind="text", text=text))
 
-    def _is_new(self, row: Output) -> bool:
+    def _track(self, row: Output) -> bool:
         """Track the open calls, and return whether the row belongs in the transcript.
 
         A repeated call is left out: some programs print a call again with its result. A result is

@@ -43,7 +43,7 @@ from crewlet.agents.workspaces.durable import flush_repository, push_options, re
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.index import Index
 from crewlet.agents.workspaces.locks import remove_stale_locks
-from crewlet.agents.workspaces.lost import Split
+from crewlet.agents.workspaces.lost import BranchCommits
 from crewlet.agents.workspaces.snapshot import SNAPSHOT, Snapshot
 from crewlet.agents.workspaces.tree import (
     LFS,
@@ -506,7 +506,7 @@ class Checkout:
         has_new_rules = any(name.endswith(".gitattributes") for name in changed)
         return has_new_rules or LFS in await self.clone.attributes(base)
 
-    async def replay(self, base: str, head: str, commits: Split) -> tuple[str, str]:
+    async def replay(self, base: str, head: str, commits: BranchCommits) -> tuple[str, str]:
         """Like `merge`, but apply the commits with `replay.replay`.
 
         Return the new commit, and what it leaves out.

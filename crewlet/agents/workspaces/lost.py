@@ -32,24 +32,24 @@ class LogCommit(Struct, frozen=True, kw_only=True):
     left_out: str = ""
 
 
-class Split(Struct, frozen=True, kw_only=True):
+class BranchCommits(Struct, frozen=True, kw_only=True):
     """The commits of a branch that its base lacks, oldest first.
 
-    - `own`: the branch's own commits.
-    - `lost`: those that the base once had, and has lost.
-    - `ends`: the lost commits that own ones build on.
+    They are `lost` if the base once had them, and otherwise the branch's `own`.
+
+    - `lost_parents`: the lost commits that own ones build on.
     - `returned`: the files to which own commits give a content that the base has lost.
     - `mixed`: if the branch has a merge commit, the files that both kinds change. Where an own
       commit takes a line back, git may have restored it.
-    - `left_out`: the LEFT_OUT trailer of the branch's head, if it has one.
+    - `earlier_conflicts`: the LEFT_OUT trailer of the branch's head, if it has one.
     """
 
     own: tuple[str, ...] = ()
     lost: tuple[str, ...] = ()
-    ends: tuple[str, ...] = ()
+    lost_parents: tuple[str, ...] = ()
     returned: tuple[str, ...] = ()
     mixed: tuple[str, ...] = ()
-    left_out: str = ""
+    earlier_conflicts: str = ""
 
 
 def read_log(text: str) -> dict[str, LogCommit]:
@@ -71,7 +71,7 @@ def read_log(text: str) -> dict[str, LogCommit]:
 
 def split(
     log: Mapping[str, LogCommit], head: str, starts: Collection[str], merged: Collection[str] = ()
-) -> Split:
+) -> BranchCommits:
     """Split the commits up to `head` into the branch's own and those that the base has lost.
 
     - `starts`: commits that the base once had.
@@ -96,13 +96,13 @@ def split(
     lost_contents = {change for one in taken_off.values() for change in one.files.items()}
     returned = {path for one in own.values() for path, _ in lost_contents & one.files.items()}
     has_merge = any(len(one.parents) > 1 for one in own.values())
-    return Split(
+    return BranchCommits(
         own=tuple(own),
         lost=tuple(lost),
-        ends=tuple(commit for commit in lost if commit in parents),
+        lost_parents=tuple(commit for commit in lost if commit in parents),
         returned=tuple(sorted(returned)),
         mixed=tuple(sorted(_paths(log, own) & _paths(log, lost))) if has_merge else (),
-        left_out=log[head].left_out if head in log else "",
+        earlier_conflicts=log[head].left_out if head in log else "",
     )
 
 

@@ -6,6 +6,7 @@ moves. A seat without an open request has no asyncio task here.
 """
 
 import asyncio
+from collections.abc import Iterable
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Final
@@ -18,8 +19,7 @@ from crewlet.features.approvals.answers import decide
 from crewlet.features.approvals.notify import Notifier
 from crewlet.framework.feature import Host
 from crewlet.turns.pacing.waking import wait_by_both_clocks
-from crewlet.turns.runs.actions import Raise
-from crewlet.turns.runs.repeats import asking_about, is_repeat, raise_in
+from crewlet.turns.runs.repeats import asking_about, budget_increase_in, is_repeat
 from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Notified, Run, command_for
 
@@ -81,7 +81,9 @@ class ReminderSender:
 
     async def _watch(self, handle: str, changed: asyncio.Event) -> None:
         serve = partial(self._serve_requests, handle, changed)
-        chore = Chore(f"requests {handle}", serve, RETRY_S, is_endless=True, is_once=True)
+        chore = Chore(
+            f"requests {handle}", serve, RETRY_S, runs_until_cancelled=True, ends_on_success=True
+        )
         try:
             await self._host.chores.run(chore)
         finally:
@@ -115,8 +117,13 @@ class ReminderSender:
         if request.expires_at is not None and request.expires_at <= now:
             await decide(self._host.runs, run, Verdict(answer="expired", at=now))
             return 0.0
-        if (budget := raise_in(run)) and await self._repeats_another(run, budget):
-            return RETRY_S
+        if increase := budget_increase_in(run):
+            same = asking_about(increase, await self._host.runs.all())
+            if verdict := _verdict_on_another(run, same):
+                await decide(self._host.runs, run, verdict)
+                return RETRY_S
+            if is_repeat(run, same):  # people are asked only by the oldest request
+                return RETRY_S
         due = notice_due(run, request, self._host.company().approvals.remind_s)
         if due is not None and due <= now:
             await self._notify(run, request)
@@ -125,20 +132,6 @@ class ReminderSender:
         return min(
             [MAX_SLEEP_S, *(max(0.01, (moment - now).total_seconds()) for moment in moments)]
         )
-
-    async def _repeats_another(self, run: Run, budget: Raise) -> bool:
-        """Whether another request asks for the same raise of a budget, so this one sends no notice.
-
-        If the other has been answered, its verdict is given to this one too.
-        """
-        same = asking_about(budget, await self._host.runs.all())
-        for other in same:
-            verdict = other.request.verdict if other.request else None
-            # A request is also refused when its own item is closed, which leaves the others open.
-            if verdict and verdict.at > run.opened_at and not verdict.is_withdrawal:
-                await decide(self._host.runs, run, verdict)
-                return True
-        return is_repeat(run, same)
 
     async def _notify(self, run: Run, request: Request) -> None:
         """Send a notice, and record it afterwards. So a crash may repeat one, but loses none."""
@@ -154,3 +147,13 @@ class ReminderSender:
             log.warning("person_not_notified", seat=run.handle, run=run.run_id, error=error)
         number = 0 if unsent else request.notices + 1
         await self._host.runs.apply(run, Notified(number, self._host.clock.now(), error))
+
+
+def _verdict_on_another(run: Run, same: Iterable[Run]) -> Verdict | None:
+    """Return the answer that a request for the same increase has got since `run` was opened."""
+    for other in same:
+        verdict = other.request.verdict if other.request else None
+        # A request is also refused when its own item is closed, which leaves the others open.
+        if verdict and verdict.at > run.opened_at and not verdict.is_withdrawal:
+            return verdict
+    return None

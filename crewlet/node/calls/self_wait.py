@@ -18,7 +18,7 @@ def waiting_turn(turns: TurnRegistry) -> NodeTurnContext | None:
     A task that a handler started in the background does not block the turn, unless it runs a step.
     """
     context = CALLING.get()
-    if context is None or context.over or turns.desk_of(context.turn_id) is not context:
+    if context is None or context.over or turns.context_of(context.turn_id) is not context:
         return None
     root, task = HANDLER_TASK.get(), asyncio.current_task()
     is_in_background = root and task and root is not task and root not in ancestors(task)
@@ -42,7 +42,7 @@ async def waiting_in(
         yield
         return
     if handle == work.seat.handle:
-        seat_turns = (turns.desk_of(turn.turn_id) for turn in turns.all_of(handle))
+        seat_turns = (turns.context_of(turn.turn_id) for turn in turns.all_of(handle))
         waiting = {
             one for one in seat_turns if isinstance(one, NodeTurnContext) and one.own_requests
         }

@@ -186,7 +186,7 @@ class PauseWatch:
         self._changed: asyncio.Queue[str] = asyncio.Queue()
         # The seats whose last change may not have reached them, because they were not on this node.
         self._absent: set[str] = set()
-        self.chore = Chore("pauses", self._follow, RETRY_S, is_endless=True)
+        self.chore = Chore("pauses", self._follow, RETRY_S, runs_until_cancelled=True)
 
     def established(self, handle: str) -> None:
         """Apply again a change that arrived before the seat was established on this node."""

@@ -32,7 +32,7 @@ class HolderLink:
         self._subject = subject_of(node_id)
         self._server = HolderServer(service.replica_of, service.clock)
         self._served: Subscription | None = None
-        serve = Chore("holder", self._serve, SERVE_RETRY_S, is_once=True)
+        serve = Chore("holder", self._serve, SERVE_RETRY_S, ends_on_success=True)
         self._task = service.chores.create_task(serve) if service.has_data else None
 
     async def stop(self) -> None:

@@ -46,7 +46,7 @@ def open_record(core: NodeCore, closers: AsyncExitStack) -> EventStore:
     if data is not None and isinstance(core.broker, RetainsEvents):
         refill = Refill(store, core.broker, core.node_id)
         core.queue.on_unconfirmed(refill.look_for)
-        core.chores.start(Chore("refill", refill.run, None, is_endless=True), closers)
+        core.chores.start(Chore("refill", refill.run, None, runs_until_cancelled=True), closers)
     return store
 
 
@@ -69,7 +69,7 @@ def take_custody(core: NodeCore, store: EventStore, closers: AsyncExitStack) -> 
     custody = Custody(core.node_id, staging, core.broker.store, store)
     reader = CustodyReader(core.broker, custody, core.clock)
     closers.push_async_callback(reader.release)
-    core.chores.start(Chore("custody", reader.run, None, is_endless=True), closers)
+    core.chores.start(Chore("custody", reader.run, None, runs_until_cancelled=True), closers)
 
 
 def has_handed_over(session: Lease) -> bool:

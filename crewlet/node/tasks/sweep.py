@@ -175,10 +175,10 @@ class _EndedWork:
 
     async def erase(self, links: Sequence[Row[list[str]]]) -> None:
         store = self._store
-        ledger_rule = Rule(WORKED, KEPT, lambda one: one.completed_at, self._needs_ledger_row)
+        ledger_rule = Rule(WORKED, KEPT, lambda one: one.completed_at, self._visit_ledger_row)
         await erase_ended(store, ledger_rule, self._now)
         await InquiryStore(store).erase_ended(links, self._work.ids)
-        task_rule = Rule(task_rows.ROWS, KEPT, lambda one: one.at, self._needs_task_row)
+        task_rule = Rule(task_rows.ROWS, KEPT, lambda one: one.at, self._visit_task_row)
         await erase_ended(store, task_rule, self._now)
         await self._erase_rows_of(list(self._tasks))
         await self._steps.erase()
@@ -195,11 +195,11 @@ class _EndedWork:
             entry = await task_rows.ROWS.read(self._store, task)
             if entry is None or (at := entry.value.at) is None or self._now < at + KEPT:
                 continue
-            if not await self._needs_task_row(entry):
+            if not await self._visit_task_row(entry):
                 await task_rows.ROWS.discard(self._store, task, entry.revision)
 
-    async def _needs_ledger_row(self, entry: Row[LedgerRow]) -> bool:
-        """Whether an old row of the ledger must stay. If not, its task is added to `_tasks`."""
+    async def _visit_ledger_row(self, entry: Row[LedgerRow]) -> bool:
+        """Return True if an old row of the ledger must stay. Otherwise add its task to `_tasks`."""
         ledger_row = entry.value
         message = message_of(ledger_row.event_id)
         if message in self._work.ids:
@@ -213,8 +213,8 @@ class _EndedWork:
         since = self._work.waiting_since.get(handle)
         return since is not None and since <= ledger_row.completed_at
 
-    async def _needs_task_row(self, entry: Row[TaskRow]) -> bool:
-        """Whether a task's old row must stay: the task is open, or its result is still stored.
+    async def _visit_task_row(self, entry: Row[TaskRow]) -> bool:
+        """Return True if a task's old row must stay: the task is open, or its result is stored.
 
         It also takes the task out of `_tasks`, and adds it to `_long_tasks` if it has lasted long.
         """

@@ -139,7 +139,7 @@ class Writer:
 
     def _write_day(self, day: int, entries: Sequence[Entry], durable: bool) -> str:
         """Return why the entries were not written, or an empty text."""
-        if not self._has_room():
+        if not self._make_room():
             return FULL
         unwritable = f"{day_name(day)}.db could not be written"
         if day in self._unusable and self._clock.monotonic() < self._unusable[day][0]:
@@ -233,7 +233,7 @@ class Writer:
             del self._unusable[day]
             self._gaps.withdraw(_unreadable(day))
 
-    def _has_room(self) -> bool:
+    def _make_room(self) -> bool:
         """Delete the oldest days until there is room. Return False if that is not enough."""
         if self._full_reason and self._clock.monotonic() < self._full_until_s:
             return False
@@ -305,7 +305,7 @@ class Writer:
             self._broken = self._days.days(broken=True)
         if self._retention.trusted(steady_s):
             self._gaps.forget(now - self._retention_us)
-        if self._has_room():
+        if self._make_room():
             self._retry_unusable()
         self.bytes = self._days.size()
         self._update_trouble()

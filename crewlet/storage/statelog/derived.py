@@ -142,7 +142,7 @@ class DerivedCopy:
         """Start following the log in the background. A second call does nothing."""
         if self._task is None:
             chore = Chore(
-                f"copy {self._log.name}", self._try_follow, self._every_s, is_endless=True
+                f"copy {self._log.name}", self._try_follow, self._every_s, runs_until_cancelled=True
             )
             self._task = chores.create_task(chore)
 

@@ -160,13 +160,13 @@ class FaultyFleet:
             return
         is_due = self._records_to_kill == 1
         self._records_to_kill = max(0, self._records_to_kill - 1)
-        if is_due or (self._cuts_steps and self._is_new_point(bucket, key)):
+        if is_due or (self._cuts_steps and self._take_kill_point(bucket, key)):
             self.faults[FAULTS["failpoint"]] += 1
             self._history.add("fault", code="crash", node=id, key="before a write")
             self._kill(id)
 
-    def _is_new_point(self, bucket: Bucket, key: str) -> bool:
-        """Whether no kill has come before this step's value, or before a turn's end after it."""
+    def _take_kill_point(self, bucket: Bucket, key: str) -> bool:
+        """Return True once for each step's value, and once for a turn's end after that step."""
         seat, *rest = key.split(".")
         is_value = bucket.name == STEPS.bucket.name and len(rest) == _PARTS_OF_A_VALUE
         if is_value:

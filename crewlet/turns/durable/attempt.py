@@ -195,7 +195,7 @@ class AttemptSteps(Steps):
         try:
             await self._pausing.wait()
         except asyncio.CancelledError as cancellation:
-            if not self._pausing.has_begun:  # it has lost a race, say to another wait
+            if not self._pausing.is_suspending:  # it has lost a race, say to another wait
                 del self._open[wanted.name]
                 self._errors.received(steps, wanted.name, cancellation)
             raise
@@ -208,7 +208,7 @@ class AttemptSteps(Steps):
         return await values_of(self.journal, steps, request, self._context)
 
     def check_may_act(self) -> None:
-        if self._pausing.has_begun and current_step() is None:
+        if self._pausing.is_suspending and current_step() is None:
             raise Waiting
 
     async def end(self, within_s: float, error: BaseException | None = None) -> Outcome | None:
@@ -238,7 +238,7 @@ class AttemptSteps(Steps):
     async def _outcome(self, error: BaseException | None) -> Outcome | None:
         if self.journal.failure is not None:
             return None
-        if self._pausing.has_begun and self._open:
+        if self._pausing.is_suspending and self._open:
             (event,) = self._events
             (steps,) = self._rows.values()
             await self.journal.keep_event(steps, event)

@@ -23,7 +23,7 @@ from crewlet.turns.contract.turn import Nak
 from crewlet.turns.durable.errors import StoredError, rebuilt, stored_error
 from crewlet.turns.durable.journal import Journal, StepDamaged
 from crewlet.turns.durable.rows import TaskSteps
-from crewlet.turns.durable.subtasks import LOOP_ROUNDS, Subtask, ancestors
+from crewlet.turns.durable.subtasks import YIELDS_TO_FIRST_STEP, Subtask, ancestors
 
 
 class _Raised(Struct, frozen=True, omit_defaults=True):
@@ -186,7 +186,7 @@ class PassedErrors:
         """Wait until the other subtasks have their stored values, which the error may cancel."""
         while True:
             await self._none_arrives.wait()
-            for _ in range(LOOP_ROUNDS):
+            for _ in range(YIELDS_TO_FIRST_STEP):
                 await asyncio.sleep(0)
             if not self._arriving:
                 return

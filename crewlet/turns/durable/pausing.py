@@ -11,36 +11,33 @@ from typing import Final, NoReturn
 
 from crewlet.turns.contract.step import HANDLER_TASK
 from crewlet.turns.contract.waits import Waiting
-from crewlet.turns.durable.subtasks import LOOP_ROUNDS, Subtask, is_any_at_work
+from crewlet.turns.durable.subtasks import YIELDS_TO_FIRST_STEP, Subtask, is_any_at_work
 
 SUBTASK_GRACE_S: Final = 5.0
 """How long a subtask may work outside steps. One that never ends must not keep the task's slot."""
 
-FIRST_LOOK_S: Final = 0.001
+MIN_POLL_S: Final = 0.001
 
 
 class PauseTracker:
-    """Counts an attempt's steps that are under way, and the subtasks that wait.
-
-    `has_begun` is true once the attempt is being ended. It never becomes false again.
-    """
+    """Counts an attempt's steps that are under way, and the subtasks that wait."""
 
     def __init__(self) -> None:
-        self.has_begun = False
-        self._busy = 0
-        self._changes = 0
+        self.is_suspending = False  # it never becomes false again
+        self._running_steps = 0
+        self._step_changes = 0
         self._changed = asyncio.Event()
         self._released = asyncio.Event()
         self._waiting: set[Subtask] = set()
         self._watcher: asyncio.Task[None] | None = None
 
     def enter(self) -> None:
-        self._busy += 1
-        self._changes += 1
+        self._running_steps += 1
+        self._step_changes += 1
 
     def leave(self) -> None:
-        self._busy -= 1
-        self._changes += 1
+        self._running_steps -= 1
+        self._step_changes += 1
         self._changed.set()
 
     @contextmanager
@@ -66,7 +63,7 @@ class PauseTracker:
 
     def begin(self) -> None:
         """Begin to end the attempt."""
-        self.has_begun = True
+        self.is_suspending = True
         self._released.set()
 
     def close(self) -> None:
@@ -78,16 +75,16 @@ class PauseTracker:
     async def _watch(self, root: Subtask | None) -> None:
         idle_s = 0.0  # since the last step began or ended
         while self._waiting:
-            seen = self._changes
-            for _ in range(0 if self._busy else LOOP_ROUNDS):
+            seen = self._step_changes
+            for _ in range(0 if self._running_steps else YIELDS_TO_FIRST_STEP):
                 await asyncio.sleep(0)
             self._changed.clear()
-            if self._busy:
+            if self._running_steps:
                 await self._changed.wait()
-            elif seen != self._changes:
+            elif seen != self._step_changes:
                 pass
             elif root and idle_s < SUBTASK_GRACE_S and is_any_at_work(root, self._waiting):
-                pause_s = min(max(idle_s, FIRST_LOOK_S), SUBTASK_GRACE_S / 20)
+                pause_s = min(max(idle_s, MIN_POLL_S), SUBTASK_GRACE_S / 20)
                 idle_s += pause_s
                 with suppress(TimeoutError):
                     async with asyncio.timeout(pause_s):
@@ -95,5 +92,5 @@ class PauseTracker:
             elif self._waiting:
                 self.begin()
                 break
-            if seen != self._changes:
+            if seen != self._step_changes:
                 idle_s = 0.0

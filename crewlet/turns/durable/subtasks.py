@@ -1,6 +1,7 @@
 """Looks at a handler's subtasks: the asyncio tasks of its `gather` and `TaskGroup` calls.
 
-It reads the graph that asyncio keeps for `asyncio.print_call_graph`. No I/O.
+`turn.wait` suspends a handler only when none of its subtasks can go on. asyncio has no public way
+to ask that, so this reads the private fields behind `asyncio.print_call_graph`. No I/O.
 """
 
 import asyncio
@@ -10,11 +11,11 @@ from typing import Any, Final
 
 type Subtask = asyncio.Task[Any]
 
-LOOP_ROUNDS: Final = 3
-"""The rounds of the event loop in which a task that was just created comes to its first step."""
+YIELDS_TO_FIRST_STEP: Final = 3
+"""After so many `sleep(0)`, a task that was just created has reached its first step."""
 
-_JOINING: Final = frozenset({"TaskGroup._aexit", "_wait"})
-"""The coroutines in which asyncio waits for other tasks."""
+_COROUTINES_THAT_AWAIT_TASKS: Final = frozenset({"TaskGroup._aexit", "_wait"})
+"""asyncio's own coroutines behind the end of a `TaskGroup` and behind `asyncio.wait`."""
 
 
 def ancestors(subtask: Subtask) -> set[Subtask]:
@@ -31,17 +32,18 @@ def ancestors(subtask: Subtask) -> set[Subtask]:
 def is_any_at_work(root: Subtask, waiting: Collection[Subtask]) -> bool:
     """Whether the handler's own task, or a subtask of it, may yet begin a step by itself.
 
-    That is so unless each is one of the `waiting` ones, or only awaits other subtasks.
+    `root` is the handler's own task, and `waiting` has the tasks that are inside `turn.wait`. Those
+    begin no step, and neither does a task that only awaits other tasks.
     """
     if root in waiting:  # common case, which spares a look at all tasks of the node
         return False
-    if root.done() or not _joins(root):
+    if root.done() or not _only_awaits_tasks(root):
         return True
     others = (task for task in asyncio.all_tasks() if task not in waiting)
-    return any(root in ancestors(task) and not _joins(task) for task in others)
+    return any(root in ancestors(task) and not _only_awaits_tasks(task) for task in others)
 
 
-def _joins(subtask: Subtask) -> bool:
+def _only_awaits_tasks(subtask: Subtask) -> bool:
     awaited = getattr(subtask, "_fut_waiter", None)
     if awaited is None or awaited.done():  # it is about to run
         return False
@@ -49,7 +51,7 @@ def _joins(subtask: Subtask) -> bool:
         return True
     coroutine: object = subtask.get_coro()
     while inspect.iscoroutine(coroutine):
-        if coroutine.cr_code.co_qualname in _JOINING:
+        if coroutine.cr_code.co_qualname in _COROUTINES_THAT_AWAIT_TASKS:
             return True
         coroutine = coroutine.cr_await
     return False

@@ -67,7 +67,7 @@ class _SeatRate:
     ) -> None:
         self.rate = rate
         self.window = RateWindow(clock.monotonic())
-        self.limit = Limit(self._has_room)
+        self.limit = Limit(self._check_rate)
         self.storing = asyncio.Lock()
         self._advance = advance
         self._clock = clock
@@ -78,8 +78,8 @@ class _SeatRate:
             return 0.0
         return self.window.wait_s(rate, self._clock.monotonic(), self.limit.admitted)
 
-    def _has_room(self) -> bool:
-        """Whether a turn may start now. If not, set a timer for when one may."""
+    def _check_rate(self) -> bool:
+        """Return True if a turn may start now. Otherwise set a timer for when one may."""
         if self._timer is not None:
             self._timer.cancel()
         if 0 < (wait_s := self.wait_s()) < math.inf:

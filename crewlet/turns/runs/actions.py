@@ -14,14 +14,14 @@ from msgspec import Struct
 from crewlet.turns.runs.proposal import proposal_of
 from crewlet.turns.runs.publication import publication_of
 
-RAISE: Final = "item.raise_budget"
+RAISE_BUDGET: Final = "item.raise_budget"
 """The tool name in a request to raise a budget. No real tool can have it, because of the dot."""
 
 MIN_VALUE_CHARS: Final = 40
 """No value is cut below this, so that an address or a path stays readable."""
 
 
-class Raise(Struct, frozen=True):
+class BudgetIncrease(Struct, frozen=True):
     item: str
     from_usd: float
     to_usd: float
@@ -34,15 +34,15 @@ def action_of(tool: str, arguments: str) -> str:
     """
     if asked := publication_of(tool, arguments) or proposal_of(tool, arguments):
         return asked.action
-    if more := raise_of(tool, arguments):
+    if more := budget_increase_of(tool, arguments):
         amounts = f"from {more.from_usd:.12g} to {more.to_usd:.12g} USD"
         return f"raise the budget of {more.item} {amounts}"
     return ""
 
 
-def raise_of(tool: str, arguments: str) -> Raise | None:
+def budget_increase_of(tool: str, arguments: str) -> BudgetIncrease | None:
     with suppress(msgspec.DecodeError):
-        return msgspec.json.decode(arguments, type=Raise) if tool == RAISE else None
+        return msgspec.json.decode(arguments, type=BudgetIncrease) if tool == RAISE_BUDGET else None
     return None
 
 

@@ -5,28 +5,30 @@ When a budget is used up, each turn that needs it opens such a request. People s
 
 from collections.abc import Iterable
 
-from crewlet.turns.runs.actions import Raise, raise_of
+from crewlet.turns.runs.actions import BudgetIncrease, budget_increase_of
 from crewlet.turns.runs.state_machine import Run
 
 
-def raise_in(run: Run) -> Raise | None:
-    return None if run.request is None else raise_of(run.request.tool, run.request.arguments)
+def budget_increase_in(run: Run) -> BudgetIncrease | None:
+    if run.request is None:
+        return None
+    return budget_increase_of(run.request.tool, run.request.arguments)
 
 
-def asking_about(budget: Raise, runs: Iterable[Run]) -> list[Run]:
+def asking_about(increase: BudgetIncrease, runs: Iterable[Run]) -> list[Run]:
     """Return the requests to raise the same budget from the same amount, the oldest first."""
     found = [
         run
         for run in runs
-        if (other := raise_in(run))
-        and (other.item, other.from_usd) == (budget.item, budget.from_usd)
+        if (other := budget_increase_in(run))
+        and (other.item, other.from_usd) == (increase.item, increase.from_usd)
     ]
     return sorted(found, key=lambda run: (run.opened_at, run.run_id))
 
 
 def is_repeat(run: Run, runs: Iterable[Run]) -> bool:
     """Whether an earlier open request asks the same. People see and answer only that one."""
-    if (budget := raise_in(run)) is None:
+    if (increase := budget_increase_in(run)) is None:
         return False
-    first = next((one for one in asking_about(budget, runs) if not one.over), run)
+    first = next((one for one in asking_about(increase, runs) if not one.over), run)
     return first.run_id != run.run_id

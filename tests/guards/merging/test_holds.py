@@ -23,7 +23,7 @@ from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.work.tracker.lookup import note_id
 from crewlet.features.work.tracker.queries import ItemHistory, start_of
-from crewlet.features.work.tracker.schema import token
+from crewlet.features.work.tracker.schema import position_text
 from crewlet.sources.native import POSITION, TRACKER
 from tests.features.landing.checks.exploration import SOURCE
 from tests.features.landing.checks.test_controller import controller_of, in_shop
@@ -284,7 +284,7 @@ def test_a_turn_has_read_only_what_woke_it_or_came_before_its_start():
             ("ENG-2", TRACKER, item.read),
             ("ENG-1", "slack", item.read),
         ]:
-            event = SimpleNamespace(source=source, metadata={POSITION: token(first)})
+            event = SimpleNamespace(source=source, metadata={POSITION: position_text(first)})
             turn = turn_on(key, event)
             assert await holds.read_by(turn, replace(item, read=0), began) == read
 

@@ -23,7 +23,7 @@ def the_nodes_git_has_the_users_settings(patch: Patches) -> None:
 @TIER.fault(f"{WORK}::test_a_commit_that_was_taken_off_stays_off[amend]", lines=(986,))
 def lost_commits_count_as_the_items(patch: Patches) -> None:
     """A file of secrets that the person has amended away is merged again."""
-    patch.set(own_work, "split", lambda log, head, starts, merged: lost.Split())
+    patch.set(own_work, "split", lambda log, head, starts, merged: lost.BranchCommits())
 
 
 @TIER.fault(f"{WORK}::test_the_former_assignee_may_not_push_the_branch", lines=(988,))

@@ -88,7 +88,7 @@ def unreadable_followers_count_as_none(patch: Patches) -> None:
         except router.StoreUnavailable:
             return
 
-    patch.set(Followers, "meets_first", lambda followers, identity: False)
+    patch.set(Followers, "mark_seen", lambda followers, identity: False)
     patch.set(Followers, "look", nothing_found)
     patch.set(Followers, "joined", in_vain)
 

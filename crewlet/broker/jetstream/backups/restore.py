@@ -34,7 +34,7 @@ from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
 from crewlet.broker.jetstream.state_logs.streams import IDENTITY_KEY
 from crewlet.broker.jetstream.streams import Topology
 from crewlet.broker.jetstream.wire.api import (
-    MEETS_ANOTHER,
+    CONCURRENT_WRITE,
     STREAM_MISSING,
     WRONG_SEQUENCE,
     Api,
@@ -202,7 +202,7 @@ class Restore:
         except NoResponders:  # that node has ended the restore meanwhile
             return False
         except ApiError as error:
-            if error.code not in (STREAM_MISSING, WRONG_SEQUENCE, MEETS_ANOTHER):
+            if error.code not in (STREAM_MISSING, WRONG_SEQUENCE, CONCURRENT_WRITE):
                 raise
             return False
         return True

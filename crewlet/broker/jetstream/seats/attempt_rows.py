@@ -32,7 +32,7 @@ from crewlet.broker.jetstream.batch_write import EXPECT, EXPECT_OF
 from crewlet.broker.jetstream.seats import shared_rows
 from crewlet.broker.jetstream.seats.shared_rows import WRITER, Row, fence_subject, last_on
 from crewlet.broker.jetstream.wire.api import (
-    MEETS_ANOTHER,
+    CONCURRENT_WRITE,
     WRONG_SEQUENCE,
     Api,
     ApiError,
@@ -330,7 +330,10 @@ async def _until_decided(write: Callable[[], Awaitable[None]]) -> None:
             try:
                 return await write()
             except ApiError as error:
-                if error.code not in (WRONG_SEQUENCE, MEETS_ANOTHER) or time.monotonic() > deadline:
+                if (
+                    error.code not in (WRONG_SEQUENCE, CONCURRENT_WRITE)
+                    or time.monotonic() > deadline
+                ):
                     raise
             await asyncio.sleep(RETRY_S)
 

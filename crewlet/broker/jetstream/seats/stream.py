@@ -37,7 +37,7 @@ from crewlet.broker.jetstream.seats.paced_reads import PAGE_BYTES, QUEUED_READ_T
 from crewlet.broker.jetstream.stream_reader import History
 from crewlet.broker.jetstream.wire.api import (
     CALL_TIMEOUT_S,
-    MEETS_ANOTHER,
+    CONCURRENT_WRITE,
     STREAM_MISSING,
     WRONG_SEQUENCE,
     Api,
@@ -275,7 +275,7 @@ class SeatStream:
                 except ApiError as error:
                     if error.code == WRONG_SEQUENCE:
                         return False
-                    if error.code != MEETS_ANOTHER:
+                    if error.code != CONCURRENT_WRITE:
                         raise
                     await asyncio.sleep(MARKER_RETRY_S)
                 else:

@@ -10,7 +10,7 @@ from typing import Final
 from actors.ports import BrokerError, TooLarge
 from actors.tasks import Tasks
 from crewlet.broker.jetstream.wire.api import (
-    MEETS_ANOTHER,
+    CONCURRENT_WRITE,
     RETRY_S,
     STREAM_MISSING,
     WRONG_SEQUENCE,
@@ -37,7 +37,7 @@ _ID_IN_FLIGHT: Final = 10158
 _TOO_MANY_REQUESTS: Final = 10167
 _NO_LEADER: Final = 10008
 _OFFLINE: Final = 10118
-_REPEATED: Final = (MEETS_ANOTHER, _ID_IN_FLIGHT, _TOO_MANY_REQUESTS, _NO_LEADER, _OFFLINE)
+_REPEATED: Final = (CONCURRENT_WRITE, _ID_IN_FLIGHT, _TOO_MANY_REQUESTS, _NO_LEADER, _OFFLINE)
 """JetStream's codes of passing errors, after which a request is sent again."""
 
 _TOO_LARGE: Final = 10054

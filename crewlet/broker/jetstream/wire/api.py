@@ -24,7 +24,7 @@ CALL_TIMEOUT_S: Final = 5.0
 RETRY_S: Final = (0.02, 0.08)
 
 WRONG_SEQUENCE: Final = 10071
-MEETS_ANOTHER: Final = 10164
+CONCURRENT_WRITE: Final = 10164
 """A conditional write met another write to its subject that is being replicated: try again."""
 MAILBOX_MISSING: Final = 10014
 MAILBOX_EXISTS: Final = 10148

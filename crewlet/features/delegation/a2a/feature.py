@@ -135,7 +135,7 @@ async def requests(host: Host, args: OfWork, caller: Caller) -> Rows:
 async def ask(host: Host, args: Ask, caller: Caller) -> Rows:
     """Ask another seat on behalf of a turn whose handler is a separate process."""
     agent_of(host.company(), args.handle)
-    context = host.turns.desk_of(args.turn)
+    context = host.turns.context_of(args.turn)
     if context is None:
         raise Refused(
             "no_turn",

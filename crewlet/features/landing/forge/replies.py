@@ -22,7 +22,7 @@ from crewlet.features.work.tracker.queries import Changes, ItemHistory, Show, st
 from crewlet.features.work.tracker.reads.questions import CHANGES, HISTORY, SHOW
 from crewlet.features.work.tracker.records import RESTORED, UNDONE
 from crewlet.features.work.tracker.results import CommentView, Detail, Entry
-from crewlet.features.work.tracker.schema import token
+from crewlet.features.work.tracker.schema import position_text
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected
@@ -170,7 +170,7 @@ async def _thread_of_comment(
     earlier = (one for one in link.copies if one.position < end)
     if (copy := max(earlier, key=lambda one: one.position, default=None)) is None:
         return 0
-    wanted = ItemHistory(key=reply.key, since=token(copy.position))
+    wanted = ItemHistory(key=reply.key, since=position_text(copy.position))
     page = await forges.host.state_logs.read(HISTORY, wanted, surface="rest", freshness=freshness)
     between = (one for one in page.value.changes if start_of(one.position) < end)
     return 0 if any(one.field == "comment" and not one.turn for one in between) else copy.number

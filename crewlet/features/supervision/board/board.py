@@ -24,7 +24,7 @@ from crewlet.features.work.tracker.lookup import note_id
 from crewlet.features.work.tracker.queries import Show
 from crewlet.features.work.tracker.reads.questions import SHOW
 from crewlet.features.work.tracker.results import Detail
-from crewlet.features.work.tracker.schema import STREAM, packed
+from crewlet.features.work.tracker.schema import STREAM, pack_position
 from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.domains.seats import is_agent
 from crewlet.framework.feature import Host
@@ -127,7 +127,7 @@ class MessageFilter:
         self._host.state_logs.raise_floor(position)
         return Cause(
             at=event.timestamp,
-            position=packed(position),
+            position=pack_position(position),
             reason=str(metadata.get("reason")),
             sender=event.sender,
             part=str(metadata.get(PART, "")),

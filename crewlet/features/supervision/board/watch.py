@@ -27,7 +27,7 @@ from crewlet.features.work.tracker.eligibility import STOPPED, Act
 from crewlet.features.work.tracker.lookup import note_id
 from crewlet.features.work.tracker.plans import PLAN, RELEASES
 from crewlet.features.work.tracker.results import Detail
-from crewlet.features.work.tracker.schema import token
+from crewlet.features.work.tracker.schema import position_text
 from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 from crewlet.framework.domains.calls import operator
 from crewlet.framework.feature import Host
@@ -289,7 +289,7 @@ class ItemWatch:
         """Whether a person typed the write at this position; None if this node cannot tell."""
         if (replica := self._host.state_logs.replica(TRACKER)) is None:
             return None
-        position = Position.parse(token(at))
+        position = Position.parse(position_text(at))
         page = await replica.wakes((position.generation, position.seq - 1), 1)
         by = next((row.by for row in page.rows if row.position == position), None)
         if by is None:

@@ -29,10 +29,9 @@ from crewlet.turns.contract.decision import Approved, Decision, Parked
 from crewlet.turns.contract.outcomes import OverBudget
 from crewlet.turns.contract.turn import Abandon, Outcome, Suspend, Turn, state_of
 from crewlet.turns.hooks import Call, TurnHooks
-from crewlet.turns.runs.actions import RAISE
-from crewlet.turns.runs.actions import Raise as Raise
+from crewlet.turns.runs.actions import RAISE_BUDGET, BudgetIncrease
 from crewlet.turns.runs.events import ENDS
-from crewlet.turns.runs.repeats import asking_about, raise_in
+from crewlet.turns.runs.repeats import asking_about, budget_increase_in
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Run
 
@@ -79,7 +78,7 @@ class ItemBudgets:
             return _retry_outcome(error)
         return Suspend(decision.run_id) if isinstance(decision, Parked) else Abandon(outcome.reason)
 
-    async def _raise_to_request(self, full: refusals.ItemFull) -> Raise:
+    async def _raise_to_request(self, full: refusals.ItemFull) -> BudgetIncrease:
         """Return the raise to ask for.
 
         If a request about this budget is already open, return its raise, so that people are asked
@@ -87,7 +86,7 @@ class ItemBudgets:
         """
         wanted = _proposal(full)
         waiting = (run for run in asking_about(wanted, await self._host.runs.all()) if not run.over)
-        return next(filter(None, map(raise_in, waiting)), wanted)
+        return next(filter(None, map(budget_increase_in, waiting)), wanted)
 
     async def settle_raised(self) -> None:
         """Withdraw each request whose budget a person has meanwhile raised or removed on the item.
@@ -98,10 +97,11 @@ class ItemBudgets:
         await try_each(
             partial(self._settle_if_raised, run, increase)
             for run in host.runs.open_requests()
-            if (increase := raise_in(run)) and host.fleet.owner_of(run.handle) == host.node_id
+            if (increase := budget_increase_in(run))
+            and host.fleet.owner_of(run.handle) == host.node_id
         )
 
-    async def _settle_if_raised(self, run: Run, increase: Raise) -> None:
+    async def _settle_if_raised(self, run: Run, increase: BudgetIncrease) -> None:
         """Withdraw the request if the budget is now above the one that it asked to raise."""
         if await self._ceiling(increase.item) > round(increase.from_usd * MICRO):
             verdict = Verdict(answer="no", at=self._host.clock.now(), by=NODE, is_withdrawal=True)
@@ -155,9 +155,9 @@ class ItemBudgets:
         """
         for event in (one for one in turn.events if one.type in ENDS):
             run = await self._host.runs.find(turn.seat.handle, str(event.metadata.get("run_id")))
-            if run is None or run.request is None or run.request.tool != RAISE:
+            if run is None or run.request is None or run.request.tool != RAISE_BUDGET:
                 continue
-            increase = Raise(**json.loads(run.request.arguments))
+            increase = BudgetIncrease(**json.loads(run.request.arguments))
             match await self._decide(turn, increase):
                 case Approved(by=by):
                     await self._raise_budget(turn, increase, by)
@@ -168,17 +168,17 @@ class ItemBudgets:
                     return Abandon(f"the budget of {increase.item} is used up, and was not raised")
         return None
 
-    async def _decide(self, turn: Turn, increase: Raise) -> Decision:
+    async def _decide(self, turn: Turn, increase: BudgetIncrease) -> Decision:
         """Return the people's decision on the raise. If they were not asked yet, ask them."""
         arguments = {
             "item": increase.item,
             "from_usd": increase.from_usd,
             "to_usd": increase.to_usd,
         }
-        call = ToolCall(turn.turn_id, RAISE, json.dumps(arguments))
+        call = ToolCall(turn.turn_id, RAISE_BUDGET, json.dumps(arguments))
         return await self._approver.decide(turn, call, fence=fence_of(turn))
 
-    async def _raise_budget(self, turn: Turn, increase: Raise, by: str) -> None:
+    async def _raise_budget(self, turn: Turn, increase: BudgetIncrease, by: str) -> None:
         """Raise the item's budget as approved, unless it has changed since the question."""
         from crewlet.features.work.tracker.writes import commands
 
@@ -192,14 +192,14 @@ class ItemBudgets:
             raise StoreUnavailable("the broker did not confirm the item's new budget")
 
 
-def _proposal(full: refusals.ItemFull) -> Raise:
+def _proposal(full: refusals.ItemFull) -> BudgetIncrease:
     """Return the raise to ask for: to twice the budget, or to enough for two more such calls.
 
     The larger of the two counts, rounded up to a cent.
     """
     ceiling = full.usage.limit.ceiling
     cents = math.ceil(max(2 * ceiling, full.usage.spent + 2 * full.needed) / CENT)
-    return Raise(full.usage.scope.removeprefix("item "), ceiling / MICRO, cents / 100)
+    return BudgetIncrease(full.usage.scope.removeprefix("item "), ceiling / MICRO, cents / 100)
 
 
 def _retry_outcome(error: Exception) -> OverBudget:

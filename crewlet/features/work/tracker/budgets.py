@@ -10,7 +10,7 @@ from msgspec import Struct
 from crewlet.features.work.tracker.items import PARTS, Item, by_id, by_key, paths_of_key, tags_of
 from crewlet.features.work.tracker.queries import OneItem
 from crewlet.features.work.tracker.records import SetEdit
-from crewlet.features.work.tracker.schema import GUESSED, NAME
+from crewlet.features.work.tracker.schema import GUESSED_PRICE_TAG, NAME
 from crewlet.storage.statelog.domain import Question, Rejected, Tables
 
 KIND: Final = "budget"
@@ -59,7 +59,7 @@ def has_guessed_cost(tables: Tables, item_id: str) -> bool:
         f"{PARTS} SELECT 1 FROM (SELECT id FROM part UNION ALL SELECT ?)"  # noqa: S608
         " CROSS JOIN tag ON tag.item = id AND kind = ? LIMIT 1"
     )
-    return tables.one(sql, (item_id, item_id, GUESSED)) is not None
+    return tables.one(sql, (item_id, item_id, GUESSED_PRICE_TAG)) is not None
 
 
 def check_stays_covered(tables: Tables, item: Item, new_parent: str) -> None:

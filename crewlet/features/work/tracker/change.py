@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from crewlet.features.work.tracker.items import Item, save
 from crewlet.features.work.tracker.records import CommentRecord
-from crewlet.features.work.tracker.schema import packed
+from crewlet.features.work.tracker.schema import pack_position
 from crewlet.storage.statelog.domain import StoredRecord, Tables
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 
@@ -56,7 +56,7 @@ class Change:
 
     def touch(self, tables: Tables) -> None:
         """Save the item as changed by this record."""
-        self.item.changed = packed(self.stored.position)
+        self.item.changed = pack_position(self.stored.position)
         self.item.changed_us = self.stored.at_us
         self.item.changed_by = name_of(self.by)
         save(tables, self.item)
@@ -77,5 +77,5 @@ class Change:
             rows.append(("comment", "", str(self.number)))
         about = (item.id, item.key, item.project, name_of(self.by), self.by.turn, stored.at_us)
         for n, row in enumerate(rows, first):
-            values = (packed(stored.position), n, *about, *row)
+            values = (pack_position(stored.position), n, *about, *row)
             tables.execute("INSERT INTO history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", values)

@@ -41,7 +41,7 @@ class Item(Struct):
     - `home` is the project in which the item was filed, and `project` the one that it is in now.
     - `parent` is the id of its parent item, or empty.
     - `rank` is its priority, as an index into PRIORITIES.
-    - `opened` and `changed` are positions in the log (see `schema.packed`).
+    - `opened` and `changed` are positions in the log (see `schema.pack_position`).
     - Fields that end in `_us` are times in microseconds.
     """
 

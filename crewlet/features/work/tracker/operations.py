@@ -58,7 +58,7 @@ from crewlet.features.work.tracker.results import (
     ProjectView,
 )
 from crewlet.features.work.tracker.reviews import is_review
-from crewlet.features.work.tracker.schema import STREAM, packed
+from crewlet.features.work.tracker.schema import STREAM, pack_position
 from crewlet.features.work.tracker.writes import plan_checks
 from crewlet.features.work.tracker.writes.commands import (
     ADD_COMMENT,
@@ -318,7 +318,9 @@ async def _with_automerge(access: LogAccess, written: Written, giver: Giver | No
         return written
     if written.outcome not in ("applied", "unchanged"):
         return _with_note(written, "automerge is not set; run `crewlet automerge KEY`")
-    position = packed(written.position) if written.outcome == "applied" and written.position else 0
+    position = (
+        pack_position(written.position) if written.outcome == "applied" and written.position else 0
+    )
     await consents_among(access.provided).automerge_item(written.result["key"], giver, position)
     return replace(written, result={**written.result, "automerge": giver.name})
 

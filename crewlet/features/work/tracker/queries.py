@@ -6,7 +6,7 @@ from msgspec import Meta
 
 from crewlet.features.work.tracker import fields
 from crewlet.features.work.tracker.arguments import Arguments, Key
-from crewlet.features.work.tracker.schema import packed
+from crewlet.features.work.tracker.schema import pack_position
 from crewlet.storage.statelog.position import Position
 
 MAX_PAGE: Final = 500
@@ -120,4 +120,4 @@ def start_of(since: str) -> int:
     An empty `since` gives 0, the start of the log. Arguments also call this only to validate
     `since`: it raises ValueError for a text that is no position on the tracker's log.
     """
-    return packed(Position.parse(since)) if since else 0
+    return pack_position(Position.parse(since)) if since else 0

@@ -9,20 +9,24 @@ from crewlet.storage.statelog.position import Position
 NAME: Final = "tracker"
 STREAM: Final = "CREWLET_TRACKER_LOG"
 
-GUESSED: Final = "guessed"
-"""The kind of tag whose value is a turn on the item that had a guessed price."""
+GUESSED_PRICE_TAG: Final = "guessed"
+"""The `kind` of a row of `tag` that names a turn whose model had no known price."""
 
 _SEQ_BITS: Final = 48
 
-# No table has a rowid, because all nodes must have equal rows. A node that can apply a record only
-# after an upgrade applies it late, and would give its rows other numbers.
-# `opened`, `changed` and `position` are log positions (see `packed`). An empty text means "none".
+# Every node builds these tables from the tracker's log, and all must get equal rows. So no table
+# has a rowid: it depends on the order of the inserts, and a node that cannot read a record yet
+# applies it after later ones.
+# `opened`, `changed` and `position` are results of `pack_position`. Columns that end in `_us` are
+# the broker's time in microseconds. An empty text means "none".
 SCHEMA: Final = (
     "CREATE TABLE project (key TEXT PRIMARY KEY, last_number INTEGER NOT NULL) WITHOUT ROWID",
     # Keeps the keys of moved and purged items, so that a key never names a second item.
     "CREATE TABLE item_key (key TEXT PRIMARY KEY, item TEXT NOT NULL, project TEXT NOT NULL)"
     " WITHOUT ROWID",
     "CREATE INDEX item_key_item ON item_key (item)",
+    # `home` is the item's first project, which a move leaves as it is. `rank` is its priority, as
+    # an index into PRIORITIES.
     """CREATE TABLE item (
         id TEXT PRIMARY KEY, key TEXT NOT NULL, home TEXT NOT NULL, project TEXT NOT NULL,
         parent TEXT NOT NULL, title TEXT NOT NULL, state TEXT NOT NULL, open INTEGER NOT NULL,
@@ -43,14 +47,17 @@ SCHEMA: Final = (
     # is part of the digest by which nodes compare their copies.
     "CREATE TABLE searched (item TEXT PRIMARY KEY, stamp INTEGER NOT NULL) WITHOUT ROWID",
     "CREATE INDEX searched_stamp ON searched (stamp, item)",
-    # `kind` is labels, followers or references.
+    # An item's sets of values. `kind` is labels, followers, references or GUESSED_PRICE_TAG.
     "CREATE TABLE tag (item TEXT, kind TEXT, value TEXT, PRIMARY KEY (item, kind, value))"
     " WITHOUT ROWID",
     "CREATE INDEX tag_value ON tag (kind, value)",
-    # `open` repeats the blocker's column, so that closing one blocker reads no other blocker.
+    # `blocker` blocks `item`. `open` is a copy of the blocker's `item.open`, so one read of this
+    # table tells whether an item is still blocked.
     "CREATE TABLE link (item TEXT, blocker TEXT, open INTEGER NOT NULL,"
     " PRIMARY KEY (item, blocker)) WITHOUT ROWID",
     "CREATE INDEX link_blocker ON link (blocker)",
+    # A question names its addressee in `ask`, and later its answer's number in `answered_in`. An
+    # answer has its question's number in `answers`, and may have a `choice` among the `options`.
     """CREATE TABLE comment (
         item TEXT, number INTEGER, author TEXT NOT NULL, seat TEXT NOT NULL, turn TEXT NOT NULL,
         at_us INTEGER NOT NULL, ask TEXT NOT NULL, options TEXT NOT NULL, answers INTEGER NOT NULL,
@@ -58,6 +65,7 @@ SCHEMA: Final = (
         PRIMARY KEY (item, number)
     ) WITHOUT ROWID""",
     "CREATE INDEX comment_open ON comment (ask) WHERE ask != '' AND answered_in = 0",
+    # One row for each field that a record has changed. `n` numbers the rows of one record.
     """CREATE TABLE history (
         position INTEGER, n INTEGER, item TEXT NOT NULL, key TEXT NOT NULL, project TEXT NOT NULL,
         author TEXT NOT NULL, turn TEXT NOT NULL, at_us INTEGER NOT NULL, field TEXT NOT NULL,
@@ -71,7 +79,8 @@ SCHEMA: Final = (
     ) WITHOUT ROWID""",
 )
 
-# An item is indexed again with each comment, so only the latest comments count.
+# The text of an item for the search. Each new comment has the whole item indexed again, so only the
+# latest 500 comments are included.
 CORPUS: Final = Corpus(
     stamps="SELECT id, changed AS stamp FROM item",
     document="""SELECT project, title, coalesce(body.text, '') || char(10, 10) || coalesce((
@@ -81,7 +90,7 @@ CORPUS: Final = Corpus(
 )
 
 
-def packed(position: Position) -> int:
+def pack_position(position: Position) -> int:
     """Return one integer that sorts like the position. Raises ValueError for another log's."""
     if position.stream != STREAM:
         raise ValueError(f"{position} is not a position on {STREAM}")
@@ -90,9 +99,9 @@ def packed(position: Position) -> int:
     return position.generation << _SEQ_BITS | position.seq
 
 
-def token(number: int) -> str:
-    """Undo `packed`, and return the position as the text that callers see."""
-    return str(Position(STREAM, number >> _SEQ_BITS, number & ((1 << _SEQ_BITS) - 1)))
+def position_text(packed: int) -> str:
+    """Undo `pack_position`, and return the position as the text that callers see."""
+    return str(Position(STREAM, packed >> _SEQ_BITS, packed & ((1 << _SEQ_BITS) - 1)))
 
 
 def time_text(at_us: int) -> str:

@@ -108,7 +108,7 @@ class WakeFeed:
                 await self._follow(lease, cursor)
             await asyncio.Event().wait()  # the singleton is about to be stopped
 
-        return Chore(f"{self.name}-wakes", publish, RETRY_S, is_endless=True)
+        return Chore(f"{self.name}-wakes", publish, RETRY_S, runs_until_cancelled=True)
 
     async def has_published_all(self) -> bool:
         """Whether this node's feed has passed the last record of its copy."""

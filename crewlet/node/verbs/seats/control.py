@@ -35,7 +35,7 @@ from crewlet.node.parts import NodeParts
 from crewlet.node.retire import RETIREMENT
 from crewlet.node.seats.listing import active_holds, box_state, seat_row
 from crewlet.node.seats.pauses import PAUSED, Pause
-from crewlet.node.verbs.operation import agent_seat, box_of, consumer, removed_record, when_stopped
+from crewlet.node.verbs.lookups import agent_seat, box_of, consumer, removed_record, when_stopped
 from crewlet.turns.outages.rules import HOLDS
 from crewlet.turns.runs.active import RUN
 from crewlet.turns.stages import NO_HANDLER

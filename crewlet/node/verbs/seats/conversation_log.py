@@ -15,7 +15,7 @@ from crewlet.framework.operation import (
     Verbs,
 )
 from crewlet.node.parts import NodeParts
-from crewlet.node.verbs.operation import agent_seat, removed_record
+from crewlet.node.verbs.lookups import agent_seat, removed_record
 
 
 class ReadLog(Struct, frozen=True, forbid_unknown_fields=True):

@@ -18,7 +18,7 @@ from crewlet.framework.operation import (
 )
 from crewlet.framework.people import speaks_as_person
 from crewlet.node.parts import NodeParts
-from crewlet.node.verbs.operation import agent_seat
+from crewlet.node.verbs.lookups import agent_seat
 from crewlet.turns.context import NodeTurnContext
 from crewlet.turns.contract.turn import Note
 from crewlet.turns.notes.inbox import MAX_WAITING, outcome_event_id
@@ -69,7 +69,7 @@ async def tell(node: NodeParts, args: Tell, caller: Caller) -> Rows:
         problem = f"{handle} runs {len(turns)} turns; choose one with --turn: {which}"
         raise Refused("bad_args", problem, exit=2)
     running = node.turns.running(handle, args.turn_id)
-    context = None if running is None else node.turns.desk_of(running.turn_id)
+    context = None if running is None else node.turns.context_of(running.turn_id)
     if running is None or not isinstance(context, NodeTurnContext):
         remedy = f"`crewlet send {handle} TEXT` starts one"
         wanted = f"turn {args.turn_id}".rstrip()

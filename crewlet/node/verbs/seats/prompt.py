@@ -12,7 +12,7 @@ from crewlet.agents.programs.prompt import role_text
 from crewlet.events import types
 from crewlet.framework.operation import Rows, Verbs
 from crewlet.node.parts import NodeParts
-from crewlet.node.verbs.operation import agent_seat
+from crewlet.node.verbs.lookups import agent_seat
 from crewlet.node.verbs.seats.tools import stand_in
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import node_context

@@ -28,7 +28,7 @@ from crewlet.framework.operation import (
     the_handle,
 )
 from crewlet.node.parts import NodeParts
-from crewlet.node.verbs.operation import agent_seat
+from crewlet.node.verbs.lookups import agent_seat
 from crewlet.turns.context import NodeTurnContext, asker_of
 from crewlet.turns.contract.tool import Tool, ToolResult, ToolsUnavailable
 from crewlet.turns.contract.tool_source import ToolSource

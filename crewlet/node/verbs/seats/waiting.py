@@ -8,7 +8,7 @@ from crewlet.framework.operation import OfSeat, Rows, Verbs
 from crewlet.node.parts import NodeParts
 from crewlet.node.seats.listing import active_holds
 from crewlet.node.seats.waiting import WaitingRow, waiting_rows
-from crewlet.node.verbs.operation import agent_seat, box_of, consumer
+from crewlet.node.verbs.lookups import agent_seat, box_of, consumer
 
 VERBS: Final = Verbs[NodeParts]()
 

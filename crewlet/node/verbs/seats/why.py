@@ -19,7 +19,7 @@ from crewlet.framework.todo import as_shown
 from crewlet.node.current_company import BEHIND
 from crewlet.node.parts import NodeParts
 from crewlet.node.seats.pauses import Pause
-from crewlet.node.verbs.operation import agent_seat, removed_record
+from crewlet.node.verbs.lookups import agent_seat, removed_record
 from crewlet.node.verbs.seats.why_rules import Facts, Reason, ReflectMailboxState, reasons, removed
 from crewlet.turns.context import OpenQuestion
 from crewlet.turns.running import Waker

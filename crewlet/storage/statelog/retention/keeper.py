@@ -89,7 +89,9 @@ class LogKeeper:
             self._heartbeat_every_s,
             wake=self._beat_due,
         )
-        adopt = Chore(f"adoption {self._domain}", self._adopt_when_needed, 0, is_endless=True)
+        adopt = Chore(
+            f"adoption {self._domain}", self._adopt_when_needed, 0, runs_until_cancelled=True
+        )
         self._tasks = [self.replica.chores.create_task(chore) for chore in (beat, adopt)]
 
     async def stop(self) -> None:

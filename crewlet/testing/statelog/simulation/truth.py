@@ -11,7 +11,7 @@ from crewlet.storage.statelog.copy.decisions import Operation
 from crewlet.storage.statelog.envelope import OPERATOR, Author, Envelope
 from crewlet.storage.statelog.position import Offset
 from crewlet.testing.statelog.registers import REGISTERS, Amount, Swap
-from crewlet.testing.statelog.simulation.model import Copy, decoded
+from crewlet.testing.statelog.simulation.model import ModelReplica, decoded
 from crewlet.testing.statelog.simulation.world import BARRIER, World
 
 
@@ -20,7 +20,7 @@ class Version:
 
     `digest` is that of the first node that got here."""
 
-    def __init__(self, copy: Copy, parent: Version | None) -> None:
+    def __init__(self, copy: ModelReplica, parent: Version | None) -> None:
         self.copy = copy
         self.parent = parent
         self.op = ""
@@ -39,7 +39,7 @@ class Truth:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self.root = self.head = Version(Copy(), None)
+        self.root = self.head = Version(ModelReplica(), None)
         self.by_time = {0: self.root}
         self.by_offset = {self.root.copy.offset: [self.root]}
         self.effects: dict[str, list[Version]] = {}
@@ -77,7 +77,7 @@ class Truth:
             self._add(entry, Version(before.copy.reanchored(entry), before))
             return
         after = Version(before.copy.clone(), before)
-        outcome = after.copy.take(entry, REGISTERS.version)
+        outcome = after.copy.apply_next(entry, REGISTERS.version)
         if outcome.verdict == "foreign":
             return
         known = outcome.entry.verdict if outcome.entry and outcome.verdict == "apply" else ""

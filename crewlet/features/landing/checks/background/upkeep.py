@@ -58,7 +58,7 @@ async def upkeep(host: Host) -> AsyncIterator[None]:
             await _remember_bases(host, workspaces)
             recover = partial(_recover_merges, host, workspaces)
             tidy = partial(_tidy, host, workspaces)
-            host.chores.start(Chore("cut-merges", recover, None, is_once=True), owner)
+            host.chores.start(Chore("cut-merges", recover, None, ends_on_success=True), owner)
             host.chores.start(
                 Chore("repositories", tidy, TIDY_EVERY_S, first_s=FIRST_TIDY_S), owner
             )

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed
-from crewlet.agents.workspaces.lost import LOG_OPTIONS, Split, read_log, split
+from crewlet.agents.workspaces.lost import LOG_OPTIONS, BranchCommits, read_log, split
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.common.wording import CHECK_FAILED, counted
 from crewlet.features.landing.checks.git.trial import CheckRunner, Tips
@@ -58,7 +58,7 @@ async def own_work(
     commits = await _commits(repository, tips, landing, merged)
     doubt = _doubt(tips, landing, commits)
     if not commits.lost:
-        return OwnWork(tips, doubt=doubt, verdict=_conflict(tips, commits.left_out))
+        return OwnWork(tips, doubt=doubt, verdict=_conflict(tips, commits.earlier_conflicts))
     fate = "has got by a merge" if commits.lost[-1] in merged else "has lost"
     lost = f"{counted(len(commits.lost), 'commit')} that {tips.base_name} {fate}"
     if not commits.own:
@@ -93,15 +93,15 @@ async def _merged_heads(repository: Repository, tips: Tips, landing: Landing) ->
 
 async def _commits(
     repository: Repository, tips: Tips, landing: Landing, merged: list[str]
-) -> Split:
+) -> BranchCommits:
     """Split the branch's commits into its own, and those that the base once had and has lost."""
     if not (starts := [one for one in landing.starts if one not in ("", tips.base)]):
-        return Split()
+        return BranchCommits()
     text = await repository.git("log", *LOG_OPTIONS, tips.head, *starts, f"^{tips.base}", "--")
     return await asyncio.to_thread(lambda: split(read_log(text), tips.head, starts, merged))
 
 
-def _doubt(tips: Tips, landing: Landing, commits: Split) -> str:
+def _doubt(tips: Tips, landing: Landing, commits: BranchCommits) -> str:
     """Return why a person must approve this branch, or ''.
 
     That is if it brings back changes that the base has lost, or if one of its earlier commits is

@@ -29,7 +29,7 @@ from crewlet.features.work.tracker.reads.ancestry import (
 )
 from crewlet.features.work.tracker.reads.dossier import DOSSIER, OfWork
 from crewlet.features.work.tracker.reads.questions import HISTORY, SHOW
-from crewlet.features.work.tracker.schema import STREAM, token
+from crewlet.features.work.tracker.schema import STREAM, position_text
 from crewlet.framework.feature import Host
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question, Rejected
@@ -70,7 +70,7 @@ class ReadCache:
     async def read_items(self, landing: Landing) -> None:
         """Read each of the branch's items once, for all questions that a merge has about it."""
         for item in landing.items:
-            key, since = item.key, token(item.read) if item.read else ""
+            key, since = item.key, position_text(item.read) if item.read else ""
             with suppress(Rejected):  # it was purged, which each question then finds
                 found = await self.read(DOSSIER, OfWork(key=key, seat=landing.seat, since=since))
                 self._answers |= {

@@ -11,7 +11,7 @@ from crewlet.features.work.tracker.reads.ancestry import ANCESTRY, LAST_ACT, Anc
 from crewlet.features.work.tracker.reads.questions import HISTORY, SHOW
 from crewlet.features.work.tracker.reads.surroundings import SURROUNDINGS, Surroundings
 from crewlet.features.work.tracker.results import Detail, Entry
-from crewlet.features.work.tracker.schema import token
+from crewlet.features.work.tracker.schema import position_text
 from crewlet.framework.feature import Host
 
 
@@ -69,7 +69,9 @@ class TrackerReader:
 
     async def changes_at(self, key: str, position: int) -> dict[str, Entry]:
         """Return what one write has changed, by field."""
-        page = await self._read(HISTORY, ItemHistory(key=key, since=token(position - 1), limit=1))
+        page = await self._read(
+            HISTORY, ItemHistory(key=key, since=position_text(position - 1), limit=1)
+        )
         return {one.field: one for one in page.changes if start_of(one.position) == position}
 
     async def position_at(self, key: str, moment: datetime) -> int:
@@ -80,6 +82,8 @@ class TrackerReader:
         return start_of(earlier[-1].position) if earlier else 0
 
     async def _changes(self, key: str, after: int) -> list[Entry]:
-        page = await self._read(HISTORY, ItemHistory(key=key, since=token(after) if after else ""))
+        page = await self._read(
+            HISTORY, ItemHistory(key=key, since=position_text(after) if after else "")
+        )
         rest = await self._changes(key, start_of(page.next or "")) if page.more else []
         return [*page.changes, *rest]

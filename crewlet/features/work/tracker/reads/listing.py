@@ -15,7 +15,7 @@ from crewlet.features.work.tracker.plans import status_of
 from crewlet.features.work.tracker.queries import Filter, start_of
 from crewlet.features.work.tracker.reads.undoing import undone_of
 from crewlet.features.work.tracker.results import Listing, OpenQuestion, Summary
-from crewlet.features.work.tracker.schema import time_text, token
+from crewlet.features.work.tracker.schema import position_text, time_text
 from crewlet.storage.statelog.domain import Rejected, Search, Tables, Value
 from crewlet.storage.statelog.search.snippet import snippet
 
@@ -172,7 +172,7 @@ def _cursor(args: Filter, last: Item) -> str:
 
     It names a place in the order and not an offset, so that changes between two pages skip no item.
     """
-    cursor_token = token(last.changed if args.order == "changed" else last.opened)
+    cursor_token = position_text(last.changed if args.order == "changed" else last.opened)
     return f"{last.priority if args.order == 'priority' else args.order}/{cursor_token}"
 
 

@@ -54,7 +54,7 @@ from crewlet.features.work.tracker.results import (
     SeatLoad,
     TurnView,
 )
-from crewlet.features.work.tracker.schema import GUESSED, NAME, time_text, token
+from crewlet.features.work.tracker.schema import GUESSED_PRICE_TAG, NAME, position_text, time_text
 from crewlet.storage.statelog.domain import Question, Row, Tables, Value
 
 MAX_CHILDREN: Final = 100
@@ -81,7 +81,7 @@ def _show(tables: Tables, args: Show) -> Detail:
         f" ORDER BY at_us DESC, turn DESC LIMIT {MAX_TURNS}",
         item_id,
     )
-    guessed = tags_of(tables, item, GUESSED)
+    guessed = tags_of(tables, item, GUESSED_PRICE_TAG)
     return Detail(
         **summary_of(tables, item),
         id=item.id,
@@ -190,7 +190,7 @@ def _page(
     )
     entries = [_entry(row, whole) for row in rows]
     return History(
-        changes=entries, next=token(end) if end else None, more=len(positions) > args.limit
+        changes=entries, next=position_text(end) if end else None, more=len(positions) > args.limit
     )
 
 
@@ -199,7 +199,7 @@ def _entry(row: Row, whole: bool) -> Entry:
     if name == "body" and not whole:
         old, new = (text if len(text) <= EXCERPT else f"{text[:EXCERPT]}…" for text in (old, new))
     return Entry(
-        position=token(position),
+        position=position_text(position),
         at=time_text(at_us),
         key=key,
         by=by,

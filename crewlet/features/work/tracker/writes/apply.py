@@ -26,7 +26,7 @@ from crewlet.features.work.tracker.records import (
     TurnRecord,
     UndoRecord,
 )
-from crewlet.features.work.tracker.schema import GUESSED, NAME, packed
+from crewlet.features.work.tracker.schema import GUESSED_PRICE_TAG, NAME, pack_position
 from crewlet.features.work.tracker.writes.comments import add_comment
 from crewlet.features.work.tracker.writes.edits import edit, follow
 from crewlet.features.work.tracker.writes.wakes import unblocked_wakes, wakes_of
@@ -62,7 +62,7 @@ def result_of(item: Item) -> dict[str, Any]:
 def _item(tables: Tables, stored: StoredRecord, record: ItemRecord) -> Applied:
     """Create or edit an item, and add the comment that may come with the edit."""
     if record.create:
-        item = Item(record.item, opened=packed(stored.position), opened_us=stored.at_us)
+        item = Item(record.item, opened=pack_position(stored.position), opened_us=stored.at_us)
         item.opened_by = name_of(stored.record.by)
     else:
         item = by_id(tables, record.item)
@@ -111,7 +111,9 @@ def _turn(tables: Tables, stored: StoredRecord, record: TurnRecord) -> Applied:
         values,
     )
     if record.guessed:
-        tables.execute("REPLACE INTO tag VALUES (?, ?, ?)", (item.id, GUESSED, record.turn))
+        tables.execute(
+            "REPLACE INTO tag VALUES (?, ?, ?)", (item.id, GUESSED_PRICE_TAG, record.turn)
+        )
     return Applied({"key": item.key})
 
 

@@ -15,7 +15,7 @@ from crewlet.company import Company
 from crewlet.features.work.tracker.eligibility import STOPPED
 from crewlet.features.work.tracker.items import OPEN_STATES, Item, by_id
 from crewlet.features.work.tracker.plans import PLAN
-from crewlet.features.work.tracker.schema import NAME, packed
+from crewlet.features.work.tracker.schema import NAME, pack_position
 from crewlet.features.work.tracker.writes.plan_wakes import within_plans
 from crewlet.features.work.tracker.writes.wakes import answer_call, metadata_of, subject_of
 from crewlet.features.work.wakes.delivery import taker_of
@@ -49,7 +49,7 @@ def amended(
     """Return `delivery` with the recipients and texts that today's rules give for the record."""
     history = tables.all(
         "SELECT item, field, old, new FROM history WHERE position = ? ORDER BY n",
-        (packed(row.position),),
+        (pack_position(row.position),),
     )
     fields = {name: (old, new) for _, name, old, new in history}
     # Neither the record of a stopped turn nor a result that no person asked for wakes a seat.

@@ -19,7 +19,7 @@ def agent_seat(node: NodeParts, handle: str) -> Seat:
 
 def when_stopped(node: NodeParts, turn: RunningTurn) -> str:
     """Say when a turn that was asked to stop will end."""
-    context = node.turns.desk_of(turn.turn_id)
+    context = node.turns.context_of(turn.turn_id)
     if isinstance(context, NodeTurnContext) and context.runs_model:
         return "now, or after a running tool call"
     return "at its next checkpoint"
