@@ -21,7 +21,7 @@ REQUEST_TIMEOUT_S: Final = 5.0
 HEALTHY_LATENCY_S: Final = (0.0002, 0.003)
 """One-way latency of a healthy link. Publishes on three replicas took 1 to 3 ms."""
 
-PARKED: Final = 0.1
+PARKED_WRITES_SHARE: Final = 0.1
 """Share of the writes sent to a lost leader that the next leader carries out."""
 
 
@@ -162,7 +162,7 @@ class SimulatedConnection:
             act()
             return
         lost()
-        if self.open and line.up and not read and line.random.random() < PARKED:
+        if self.open and line.up and not read and line.random.random() < PARKED_WRITES_SHARE:
             line.parked.append(act)
 
     def _serve[T](

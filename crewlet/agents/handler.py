@@ -14,7 +14,7 @@ from crewlet.agents.loop import PHASE, LoopSettings, ModelLoop, definitions_for
 from crewlet.agents.models import ModelChain
 from crewlet.agents.models.prices import price_list
 from crewlet.agents.stops.safety_stop import unless_stopped
-from crewlet.company.sections.agent import ROUNDS, AgentSpec
+from crewlet.company.sections.agent import DEFAULT_ROUNDS, AgentSpec
 from crewlet.company.sections.models import ModelSpec
 from crewlet.errors import ConfigError
 from crewlet.events.phases import Round
@@ -74,7 +74,7 @@ class Agent(LoopHandler):
             raise ConfigError("`agent.models` must name entries of the company's `models`")
         self._models = [models[name] for name in spec.models]
         chain = ModelChain(self._models, transport)
-        rounds = spec.rounds or chain.rounds or ROUNDS
+        rounds = spec.rounds or chain.rounds or DEFAULT_ROUNDS
         settings = LoopSettings(
             system=spec.system,
             limits=Limits(rounds=rounds, tokens=spec.max_tokens, usd=spec.max_cost_usd),

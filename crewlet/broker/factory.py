@@ -33,7 +33,7 @@ from crewlet.broker.settings import STORE, StreamSettings, checked, leaf_link, m
 from crewlet.broker.snapshots import RESTORE_FOLDER
 from crewlet.errors import BrokerRefused
 
-FOLDER: Final = "broker"
+RUN_FILES_FOLDER: Final = "broker"
 """Folder below the data folder for the run files of a server that stores in memory."""
 
 CLUSTER_WAIT_S: Final = 300.0
@@ -275,7 +275,7 @@ async def outlast_election[T](work: Callable[[], Awaitable[T]], settings: Stream
 async def _start_embedded(
     settings: StreamSettings, node_id: str, data_dir: Path, lease_ttl_s: float, seal: str
 ) -> CompanyBroker:
-    folder = (data_dir / (settings.folder or FOLDER)).absolute()
+    folder = (data_dir / (settings.folder or RUN_FILES_FOLDER)).absolute()
     member = membership(settings.cluster, node_id) if settings.cluster is not None else None
     leaf = leaf_link(settings.leaf, node_id) if settings.leaf is not None else None
     sync = settings.sync if settings.folder else None

@@ -35,7 +35,7 @@ _URL: Final = re.compile(r"([A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\]):([0-9]{1,5})")
 
 SECRET_VARIABLE: Final = "CREWLET_CLUSTER_SECRET"  # noqa: S105 - its name
 
-SIZES: Final = (1, 3, 5)
+CLUSTER_SIZES: Final = (1, 3, 5)
 """How many members a cluster may have. Not two: if either stops, the other has no majority."""
 
 LOOPBACK: Final = "127.0.0.1"
@@ -291,7 +291,7 @@ def checked_cluster(cluster: ClusterSettings, replicas: int) -> None:
     members = len(set(cluster.peers))
     if members != len(cluster.peers):
         raise ConfigError("stream.cluster.peers names a member twice")
-    if members not in SIZES:
+    if members not in CLUSTER_SIZES:
         raise ConfigError(
             f"stream.cluster.peers names {members} members: list every one, this one included; "
             "a cluster has 1, 3 or 5, since two have no majority when either of them stops"

@@ -32,7 +32,7 @@ MAX_DELAYED_BYTES: Final = 64 * 1024
 """How many delayed tasks a company may have, and the size of each. The scheduler reads them all
 when it starts."""
 
-LISTED: Final = ("waiting", "running", "delayed", "failed")
+LISTABLE_STATES: Final = ("waiting", "running", "delayed", "failed")
 """The states by which a list of tasks can be filtered."""
 MAX_PAGE: Final = 1000
 
@@ -77,8 +77,10 @@ def check_delay(delay_s: object) -> None:
 
 def check_page(state: object, limit: object, after: object) -> None:
     """Raise NodeRefused for a wrong argument of `tasks`."""
-    if state is not None and state not in LISTED:
-        raise NodeRefused(f"state={reprlib.repr(state)} must be one of {', '.join(LISTED)}")
+    if state is not None and state not in LISTABLE_STATES:
+        raise NodeRefused(
+            f"state={reprlib.repr(state)} must be one of {', '.join(LISTABLE_STATES)}"
+        )
     _check_limit(limit, MAX_PAGE)
     if after != "":
         check_id(after)

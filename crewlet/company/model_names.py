@@ -31,7 +31,7 @@ RETIRED: Final = {
 }
 """Patterns of names, and the day from which their vendor refuses them at the latest."""
 
-NEWEST: Final = (99, 0)
+VERSION_IF_UNSTATED: Final = (99, 0)
 """The version of a model whose name has none, such as `gemini-helium` or `claude-opus-latest`."""
 
 _FAMILY: Final = re.compile(
@@ -63,7 +63,7 @@ def family_of(model: str, assumed: str = "") -> tuple[str, tuple[int, int]]:
     if match := _FAMILY.search(model.lower()):
         return match[1], (int(match[2]), int(match[3] or 0))
     family = match[1] if (match := _WITHOUT_VERSION.search(model.lower())) else assumed
-    return family, NEWEST if family else (0, 0)
+    return family, VERSION_IF_UNSTATED if family else (0, 0)
 
 
 def thinks_by_default(model: str, assumed: str = "") -> bool:

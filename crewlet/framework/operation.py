@@ -17,11 +17,11 @@ from crewlet.framework.people import Role
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Run
 
-SHOWN: Final = 64
+MAX_QUOTED_CHARS: Final = 64
 """Maximum length of user input that an error repeats, in characters."""
 
 
-KNOWN: Final = 20
+MAX_LISTED_SEATS: Final = 20
 """Maximum number of seats that an error lists."""
 
 
@@ -210,11 +210,11 @@ def agent_of(company: Company, handle: str) -> Seat:
     seat = company.seat(handle)
     if seat is not None and seat.is_agent:
         return seat
-    known = ", ".join(seat.handle for seat in company.agents()[:KNOWN])
+    known = ", ".join(seat.handle for seat in company.agents()[:MAX_LISTED_SEATS])
     if seat is not None:
         what = f"{handle} is a human seat, which runs no turns"
     else:
-        what = f"there is no seat {handle[:SHOWN]!r} in this company"
+        what = f"there is no seat {handle[:MAX_QUOTED_CHARS]!r} in this company"
     raise Refused("unknown_seat", f"{what}; agent seats: {known} (`crewlet seats` shows all)")
 
 
@@ -222,7 +222,7 @@ async def run_of(company: Company, runs: Runs, handle: str, run_id: str) -> Run:
     """Return a run of an agent seat. Raises Refused if there is none."""
     agent_of(company, handle)  # raises Refused for any other handle
     if (run := await runs.find(handle, run_id)) is None:
-        why = f"{handle} has no run {run_id[:SHOWN]!r}; `crewlet run ls {handle}`"
+        why = f"{handle} has no run {run_id[:MAX_QUOTED_CHARS]!r}; `crewlet run ls {handle}`"
         raise Refused("not_found", why)
     return run
 

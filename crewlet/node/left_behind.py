@@ -10,7 +10,7 @@ from crewlet.common.wording import counted
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
 from crewlet.node.parts import NodeParts
-from crewlet.node.seats.removed_seats import NAMED
+from crewlet.node.seats.removed_seats import MAX_LISTED_SEATS
 from crewlet.node.seats.unseated import unseated
 from crewlet.turns.runs.state_machine import RunState
 
@@ -25,8 +25,8 @@ async def left_behind(node: NodeParts, company: Company) -> list[str]:
         async with asyncio.timeout(TIMEOUT_S):
             warnings += await _request_warnings(node, company)
             warnings += await _login_warnings(node, company)
-    more = len(warnings) - NAMED
-    return [*warnings[:NAMED], f"and {more} more"] if more > 0 else warnings
+    more = len(warnings) - MAX_LISTED_SEATS
+    return [*warnings[:MAX_LISTED_SEATS], f"and {more} more"] if more > 0 else warnings
 
 
 async def _request_warnings(node: NodeParts, company: Company) -> list[str]:

@@ -21,7 +21,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.storage import sqlite
 from crewlet.storage.threads import run_in
 
-RUN: Final = 20_000
+MAX_ENTRIES_PER_RUN: Final = 20_000
 """A run takes no further entries once it has this many."""
 
 CACHE_KIB: Final = 2048
@@ -73,7 +73,7 @@ class NameIndex:
             if not entries:
                 return
             sql = "SELECT max(no) FROM run WHERE log = ? AND entries < ?"
-            if (run := db.execute(sql, (name, RUN)).get) is None:
+            if (run := db.execute(sql, (name, MAX_ENTRIES_PER_RUN)).get) is None:
                 run = db.execute("INSERT INTO run VALUES (NULL, ?, 0, 0) RETURNING no", (name,)).get
             sql = "UPDATE run SET last = ?, entries = entries + ? WHERE no = ?"
             db.execute(sql, (last, len(entries), run))

@@ -3,7 +3,7 @@
 import pytest
 
 from crewlet.company import check_text, parse_company
-from crewlet.company.sections.endpoint import BASE_URL, ROUNDS
+from crewlet.company.sections.endpoint import BASE_URL, DEFAULT_ROUNDS
 
 ENV = {"K": "sk-secret-1", "BAD": "sk secret", "ALSO": "sk-secret-2"}
 
@@ -17,7 +17,11 @@ def test_an_endpoint_gets_defaults_and_its_key_is_hidden() -> None:
     spec = loaded.handler_of(loaded.seats[0])
     assert spec is not None and spec.openai is not None
     endpoint = spec.openai
-    assert (endpoint.base_url, endpoint.rounds, endpoint.temperature) == (BASE_URL, ROUNDS, None)
+    assert (endpoint.base_url, endpoint.rounds, endpoint.temperature) == (
+        BASE_URL,
+        DEFAULT_ROUNDS,
+        None,
+    )
     assert endpoint.key is not None and endpoint.key.reveal() == "sk-secret-1"
     assert "sk-secret" not in repr(spec) + repr(loaded) + loaded.source_text
 

@@ -8,7 +8,7 @@ import pytest
 
 from crewlet.cli.common import open_requests
 from crewlet.cli.common.exits import Failed
-from crewlet.cli.common.open_requests import SHOWN, OpenRequests, lines_of
+from crewlet.cli.common.open_requests import MAX_PRINTED_CHARS, OpenRequests, lines_of
 from crewlet.features.delegation.a2a import awaited
 from crewlet.turns.runs.state_machine import RunState
 from tests.guards.virtual import virtual
@@ -37,7 +37,7 @@ def test_an_approval_shows_what_a_yes_would_do(tool, arguments, action):
 
 @pytest.mark.parametrize("is_cut", [False, True])
 def test_a_question_is_whole_or_said_to_be_cut(is_cut):
-    text = "x" * (SHOWN - len("asks: ") + is_cut)
+    text = "x" * (MAX_PRINTED_CHARS - len("asks: ") + is_cut)
     shown = "\n".join(lines_of(QUESTION | {"text": text}, DATA))
     assert (text not in shown, "this is cut" in shown) == (is_cut, is_cut)
     assert shown.endswith("`crewlet answer --data elsewhere r1 TEXT`")

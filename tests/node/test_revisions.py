@@ -14,7 +14,7 @@ from crewlet import topics
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.errors import ConfigError, NodeRefused
-from crewlet.node.reconcile import LOOK_S, SPREAD
+from crewlet.node.reconcile import LOOK_S, POLL_JITTER
 from crewlet.turn import Turn
 from crewlet.turns.stages import NO_HANDLER
 from tests.node.operated import Operated
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.slow
 SECOND = text(DEV, QA)
 """Removes ops and adds qa."""
 
-LONGEST_LOOK_S = LOOK_S * (1 + SPREAD)
+LONGEST_LOOK_S = LOOK_S * (1 + POLL_JITTER)
 
 
 async def worked(turn: Turn) -> str:

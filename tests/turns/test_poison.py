@@ -11,7 +11,12 @@ from actors.delivery import Ack, Defer, Nak
 from crewlet.handlers import wrap
 from crewlet.turn import Outcome, Turn, Unavailable
 from crewlet.turns.contract.handler import provider_of
-from crewlet.turns.outages.poison import FAILURES_TO_BLAME, MAX_SUSPECTS, PATIENCE, PoisonDetector
+from crewlet.turns.outages.poison import (
+    FAILURES_BEFORE_OTHERS,
+    FAILURES_TO_BLAME,
+    MAX_SUSPECTS,
+    PoisonDetector,
+)
 from crewlet.turns.outages.provider_health import PROVIDER
 from crewlet.turns.settling.settler import CHOKES
 from tests.inbound.inbound_bench import event
@@ -38,7 +43,7 @@ def test_a_message_is_blamed_after_three_proofs_if_the_last_is_fresh(
         if proof and proven >= FAILURES_TO_BLAME:
             assert blamed == "message"
         else:
-            assert blamed == ("unclear" if (nth + 1) % PATIENCE == 0 else "provider")
+            assert blamed == ("unclear" if (nth + 1) % FAILURES_BEFORE_OTHERS == 0 else "provider")
 
 
 def test_without_a_provider_name_only_the_seats_own_turns_count() -> None:
@@ -55,11 +60,11 @@ def test_without_a_provider_name_only_the_seats_own_turns_count() -> None:
 
 def test_a_success_or_a_forgotten_seat_resets_the_failure_count() -> None:
     detector = PoisonDetector()
-    for nth in range(PATIENCE - 1):
+    for nth in range(FAILURES_BEFORE_OTHERS - 1):
         detector.failed("dev", "p", "m", float(nth))
     detector.worked("dev", "p", ("m",), 9.0)
     assert detector.failed("dev", "p", "m", 10.0) == "provider"
-    for nth in range(PATIENCE - 2):
+    for nth in range(FAILURES_BEFORE_OTHERS - 2):
         detector.failed("dev", "p", "m", 11.0 + nth)
     detector.forget("dev")
     assert detector.failed("dev", "p", "m", 30.0) == "provider"
@@ -67,7 +72,7 @@ def test_a_success_or_a_forgotten_seat_resets_the_failure_count() -> None:
 
 def test_the_oldest_suspect_is_dropped_at_the_limit() -> None:
     detector = PoisonDetector()
-    for nth in range(PATIENCE - 1):
+    for nth in range(FAILURES_BEFORE_OTHERS - 1):
         detector.failed("dev", "p", "m", float(nth))
     for other in range(MAX_SUSPECTS):
         detector.failed("dev", "p", f"m{other}", 20.0)
@@ -127,7 +132,7 @@ def test_a_rejected_message_is_not_blamed_for_a_later_outage() -> None:
 def test_a_seat_tries_its_other_messages_after_the_tenth_failure() -> None:
     async def play(pipeline: ProviderPipeline) -> None:
         began = pipeline.bench.clock.monotonic()
-        for _ in range(PATIENCE - 1):
+        for _ in range(FAILURES_BEFORE_OTHERS - 1):
             outcome = await pipeline.run(event("A"))
             assert isinstance(outcome, Defer)
             await asyncio.sleep(outcome.retry_after_s + 1)

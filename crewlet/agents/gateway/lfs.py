@@ -22,7 +22,7 @@ MAX_TRANSFERS: Final = 10_000
 """The most offered transfers that are remembered. git-lfs asks for 100 objects at a time."""
 
 _METHODS: Final = {"download": "GET", "upload": "PUT", "verify": "POST"}
-_REDIRECTS: Final = 3
+_MAX_REDIRECTS: Final = 3
 JSON: Final = b"application/vnd.git-lfs+json"
 
 
@@ -78,7 +78,7 @@ class Transfers:
         stated.pop(b"transfer-encoding", None)
         url = action.href
         headers = plain | (token if url.startswith(f"{self._site}/") else {}) | stated
-        for _ in range(_REDIRECTS + 1):
+        for _ in range(_MAX_REDIRECTS + 1):
             async with self._upstream.request(method, url, headers, body_of(exchange)) as response:
                 if method != "GET" or not response.has_redirect_location:
                     answered = passed_on(response.headers.raw).items()

@@ -9,7 +9,7 @@ import weakref
 from collections.abc import Callable
 from typing import Final
 
-_CHUNK: Final = 256 * 1024
+_READ_BYTES: Final = 256 * 1024
 
 
 class _Pipe:
@@ -48,7 +48,7 @@ class InputPipe(_Pipe):
 
     def _write(self) -> None:
         try:
-            self._rest = self._rest[os.write(self._fd, self._rest[:_CHUNK]) :]
+            self._rest = self._rest[os.write(self._fd, self._rest[:_READ_BYTES]) :]
         except BlockingIOError:
             return
         except OSError:  # the child has closed its stdin
@@ -72,7 +72,7 @@ class OutputPipe(_Pipe):
 
     def _read(self) -> None:
         try:
-            data = os.read(self._fd, _CHUNK)
+            data = os.read(self._fd, _READ_BYTES)
         except BlockingIOError:
             return
         if not data:

@@ -15,7 +15,7 @@ from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
 from crewlet.common import disk
 
-FOLDER: Final = "bases"
+BASES_FOLDER: Final = "bases"
 
 
 def kept_base(clone: BareClone) -> str:
@@ -58,9 +58,9 @@ async def find_base(url: str, clone: BareClone) -> str:
 def copy_bases(data: Path, to: Path) -> None:
     """Let a node on the data folder `to` work on the same bases."""
     with suppress(FileNotFoundError):
-        shutil.copytree(data / FOLDER, to / FOLDER)
+        shutil.copytree(data / BASES_FOLDER, to / BASES_FOLDER)
 
 
 def _file_of(clone: BareClone) -> Path:
     """The file with the base's name. It is outside `workspaces/`, which is only a cache."""
-    return clone.path.parents[2] / FOLDER / clone.path.stem
+    return clone.path.parents[2] / BASES_FOLDER / clone.path.stem

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from crewlet.agents.workspaces.bases import FOLDER
+from crewlet.agents.workspaces.bases import BASES_FOLDER
 from crewlet.agents.workspaces.checkout import SAVED
 from crewlet.agents.workspaces.git import folder_of
 from crewlet.common import disk
@@ -48,7 +48,7 @@ class RepositoryNames:
     def __init__(self, data: Path, folder: Path) -> None:
         self._data = data.resolve()
         self._folder = folder.resolve()
-        self._file = self._data / FOLDER / FILE
+        self._file = self._data / BASES_FOLDER / FILE
         self._stored: dict[str, Location] | None = None
         with suppress(OSError, msgspec.MsgspecError):
             self._stored = msgspec.json.decode(self._file.read_bytes(), type=dict[str, Location])

@@ -15,7 +15,7 @@ from crewlet.common.wording import argument
 
 type Request = Mapping[str, Any]
 
-SHOWN: Final = 3000
+MAX_PRINTED_CHARS: Final = 3000
 """The most characters of a question, or of a call's arguments, that are printed."""
 
 
@@ -70,8 +70,8 @@ def lines_of(row: Request, data: Path) -> Iterator[str]:
         call = f"call {row['tool']} {row['arguments']}"
         text = f"asks for approval to {action_of(row['tool'], row['arguments']) or call}"
     # The indent keeps an agent's lines apart from the command's own.
-    yield visible_lines(f"{row['handle']} {text[:SHOWN]}").replace("\n", "\n  ")
-    if len(text) > SHOWN:
+    yield visible_lines(f"{row['handle']} {text[:MAX_PRINTED_CHARS]}").replace("\n", "\n  ")
+    if len(text) > MAX_PRINTED_CHARS:
         show = _command(row, data, "run", "show", row["handle"])
         yield f"crewlet: this is cut; {show} shows all"
     yield how_to_answer(row, data)

@@ -160,7 +160,7 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
     """
     from crewlet.broker.jetstream.rewind import STREAM as OWNERSHIP
     from crewlet.node.data_folder import DataFolder
-    from crewlet.node.stores.state_logs import FOLDER
+    from crewlet.node.stores.state_logs import COPIES_FOLDER
     from crewlet.storage.statelog.retention import backup as backups
 
     domains = _domains()
@@ -177,7 +177,7 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
     held.hold()
     try:
         for entry in () if replace else entries:
-            backups.check_replaceable(data / FOLDER, domains[entry.log])
+            backups.check_replaceable(data / COPIES_FOLDER, domains[entry.log])
         # With --replace, the folder keeps the streams that it has. If it has none, they are
         # restored, because a restore that was cut off is run again with --replace.
         restores_streams = only is None and (not replace or not any(data.glob("*/jetstream")))
@@ -186,7 +186,9 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
                 backups.stage(folder, manifest, data, progress)
         for entry in entries:
             with _progress(entry.log, entry.bytes) as progress:
-                aside = backups.restore(folder, entry, data / FOLDER, datetime.now(UTC), progress)
+                aside = backups.restore(
+                    folder, entry, data / COPIES_FOLDER, datetime.now(UTC), progress
+                )
             if aside is not None:
                 _warn(f"the previous copy of {entry.log} is now {aside}")
         disk.flush_named(*data.iterdir())

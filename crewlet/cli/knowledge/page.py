@@ -17,7 +17,7 @@ from crewlet.cli.knowledge import page_edit, page_folder, page_write
 from crewlet.cli.knowledge.page_options import examples, given, page_argument
 from crewlet.common.wording import counted
 
-BATCH: Final = 500
+ROWS_PER_CALL: Final = 500
 
 PAGES: Final = columns_of(
     "id space title version edited by owner review_by",
@@ -34,10 +34,10 @@ SPACES: Final = columns_of("key:space pages unit lead")
 
 def _all(call: StateCall, verb: str, args: Json, key: str, cursor: str) -> Iterator[Json]:
     """Yield the rows under `key` of all pages of a reply. `cursor` names the paging argument."""
-    reply = call(verb, {**args, "limit": BATCH})
+    reply = call(verb, {**args, "limit": ROWS_PER_CALL})
     yield from reply[key]
     while reply["next"] is not None:
-        reply = call(verb, {**args, "limit": BATCH, cursor: reply["next"]})
+        reply = call(verb, {**args, "limit": ROWS_PER_CALL, cursor: reply["next"]})
         yield from reply[key]
 
 

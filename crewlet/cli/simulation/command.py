@@ -65,7 +65,7 @@ STATE_LOG_PROFILES: Final = ("statelog", "statelog-core")
 COMPANY_SEEDS: Final = range(1, 4)
 COMPANY_MINUTES: Final = 2.0
 
-SHRUNK: Final = 3
+MAX_SHRUNK_SEEDS: Final = 3
 """How many failed seeds are reduced to the fewest faults that still fail. Each takes up to a
 minute."""
 
@@ -158,7 +158,8 @@ def _signals(ctx: click.Context, param: click.Parameter, given: Sequence[str]) -
     default=True,
     show_default=True,
     help=(
-        f"Search for the smallest set of faults that still fails, for the first {SHRUNK} failures."
+        "Search for the smallest set of faults that still fails, "
+        f"for the first {MAX_SHRUNK_SEEDS} failures."
     ),
 )
 @click.option(
@@ -305,7 +306,7 @@ def _shrink(
     from crewlet.testing.simulated.campaign import smallest
 
     shrunk: dict[int, simulated.Decisions] = {}
-    for outcome in broken[:SHRUNK]:
+    for outcome in broken[:MAX_SHRUNK_SEEDS]:
         task = _task(tasks, outcome.seed)
         with _progress(None, f"decisions of seed {outcome.seed} are left") as step:
             small = smallest(outcome, task, stopped=stop, progress=partial(_show_remaining, step))
@@ -356,7 +357,7 @@ def _show(
         return
     for index, outcome in enumerate(broken):
         task = _task(tasks, outcome.seed)
-        if index < SHRUNK:
+        if index < MAX_SHRUNK_SEEDS:
             sink.write_text(
                 "".join(f"  {format_record(record)}\n" for record in outcome.last[-20:])
             )

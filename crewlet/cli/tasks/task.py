@@ -23,7 +23,7 @@ from crewlet.cli.common.table import Column
 from crewlet.cli.common.terminal import visible, visible_lines
 from crewlet.cli.tasks.draft_printer import DraftPrinter
 from crewlet.common.task_arguments import (
-    LISTED,
+    LISTABLE_STATES,
     LONGEST_STREAM_S,
     MAX_PAGE,
     MAX_SIGNAL_BYTES,
@@ -320,7 +320,7 @@ def _readable(row: Mapping[str, Any]) -> dict[str, Any]:
 @click.argument("handle", required=False, default="")
 @click.option(
     "--state",
-    type=click.Choice([*LISTED, "all"]),
+    type=click.Choice([*LISTABLE_STATES, "all"]),
     help="List a page of one seat's tasks in this state.",
 )
 @click.option(

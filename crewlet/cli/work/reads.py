@@ -21,7 +21,7 @@ from crewlet.cli.work.code import branches_of, diff, drop_ended_commands, verdic
 from crewlet.cli.work.text import change_text, item_text, merge_text
 from crewlet.cli.work.writes import STATES, examples, given
 
-BATCH: Final = 500
+ROWS_PER_CALL: Final = 500
 
 MERGE_CHARS: Final = 38
 """The most that the column MERGE takes from the titles in a terminal."""
@@ -91,7 +91,7 @@ def _items(call: StateCall, args: Json, limit: int) -> Iterator[Json]:
     count = 0
     after = ""
     while after is not None and (not limit or count < limit):
-        size = min(BATCH, limit - count) if limit else BATCH
+        size = min(ROWS_PER_CALL, limit - count) if limit else ROWS_PER_CALL
         reply = call("work.ls", {**args, "after": after, "limit": size})
         count = count + len(reply["items"])
         after = reply["next"]
@@ -119,12 +119,14 @@ def _for_table(item: Json) -> Json:
 @read_options
 def show(call: StateCall, out: Output, key: str, web: bool) -> None:
     """Show an item with its links, cost, branch, check and comments."""
-    item = call("work.show", {"key": key, "comments": BATCH})
+    item = call("work.show", {"key": key, "comments": ROWS_PER_CALL})
     if web:
         open_page(call.data, out, "work", item["key"])
         return
     while item["comments"] and (first := item["comments"][0]["number"]) > 1:
-        earlier = call("work.show", {"key": key, "comments": BATCH, "comments_before": first})
+        earlier = call(
+            "work.show", {"key": key, "comments": ROWS_PER_CALL, "comments_before": first}
+        )
         item["comments"][:0] = earlier["comments"]
     with suppress(Failed):  # the node refuses these reads to a turn's process
         if branches := branches_of(call.data, item["key"]):

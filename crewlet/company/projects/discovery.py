@@ -70,7 +70,7 @@ def _folders(ecosystem: Ecosystem, files: Files, paths: Sequence[str]) -> list[F
     for path in paths:
         *parents, name = path.split("/")
         is_manifest = len(parents) <= MAX_DEPTH and manifest.match(name)
-        if is_manifest and not any(map(patterns.FOLDER.fullmatch, parents)):
+        if is_manifest and not any(map(patterns.TEST_FOLDER.fullmatch, parents)):
             contents["/".join(parents)] = []
     for path in paths:
         folder = path

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable
 from fnmatch import fnmatchcase
 from typing import Final
 
-FOLDER: Final = re.compile(
+TEST_FOLDER: Final = re.compile(
     r"(?i)((unit|integration)[-_]?|[\w.]+\.(unit|integration)?)?tests?|spec|e2e|testdata|test-d"
     r"|__(tests|snapshots|mocks|fixtures)__"
 )
@@ -53,7 +53,7 @@ def _folders(paths: Iterable[str]) -> set[str]:
     names = set()
     for path in paths:
         *parents, name = path.split("/")
-        folder = next(filter(FOLDER.fullmatch, parents), "")
+        folder = next(filter(TEST_FOLDER.fullmatch, parents), "")
         if not folder or (folder == "spec" and not _CODE.fullmatch(name)):
             continue
         if folder == parents[0] or not name.endswith(".py") or _pattern_for(name):

@@ -9,7 +9,7 @@ from crewlet.company.problems import Report, nearest, shown
 from crewlet.company.reader import SectionValues
 from crewlet.company.section import levels
 
-ROUNDS: Final = 40
+DEFAULT_ROUNDS: Final = 40
 
 
 class AgentSpec(Struct, frozen=True, kw_only=True):
@@ -40,7 +40,7 @@ AGENT: Final = {
     ),
     "rounds": Key(
         shape="integer",
-        default=f"the first model's, or {ROUNDS}",
+        default=f"the first model's, or {DEFAULT_ROUNDS}",
         minimum=1,
         maximum=1000,
         example="20",

@@ -11,7 +11,7 @@ from crewlet.company.reader import SectionValues
 
 OWN_BRANCHES: Final = "crewlet/{seat}/*"
 ALL_REFS: Final = "refs/*"
-PROCESSES: Final = 4096
+DEFAULT_MAX_PROCESSES: Final = 4096
 """The default of `processes`. It is high because threads count too, and a browser has hundreds."""
 
 CONFINEMENT: Final = {
@@ -50,7 +50,7 @@ CONFINEMENT: Final = {
     ),
     "processes": Key(
         shape="integer",
-        default=f"on Linux, {PROCESSES}",
+        default=f"on Linux, {DEFAULT_MAX_PROCESSES}",
         minimum=8,
         maximum=1_000_000,
         example="1024",

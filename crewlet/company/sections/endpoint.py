@@ -16,7 +16,7 @@ from crewlet.company.secret import Secret
 BASE_URL: Final = "https://api.openai.com/v1"
 REQUEST_TIMEOUT_S: Final = 120.0
 REASONING_TIMEOUT_S: Final = 600.0
-ROUNDS: Final = 8
+DEFAULT_ROUNDS: Final = 8
 
 OWN_FIELDS: Final = ("model", "messages", "input", "tools", "stream")
 """Fields of a request that `extra_body` cannot set."""
@@ -38,7 +38,7 @@ class ModelEndpoint(Struct, frozen=True, kw_only=True):
     system: str = ""
     temperature: float | None = None
     request_timeout_s: float = REQUEST_TIMEOUT_S
-    rounds: int = ROUNDS
+    rounds: int = DEFAULT_ROUNDS
     api: Literal["chat", "responses"] = "chat"
     tools: bool = True
     reasoning_effort: str = ""
@@ -133,7 +133,7 @@ OPENAI: Final = {
     ),
     "rounds": Key(
         shape="integer",
-        default=str(ROUNDS),
+        default=str(DEFAULT_ROUNDS),
         minimum=1,
         maximum=100,
         example="20",

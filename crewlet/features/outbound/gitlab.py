@@ -11,7 +11,7 @@ from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.thread import (
     MAX_PAGES,
-    PAGE,
+    POSTS_PER_PAGE,
     Comment,
     marked,
     marker_in,
@@ -42,11 +42,15 @@ class GitLabThread:
         found: list[Comment] = []
         for page in range(1, MAX_PAGES + 1):
             items = await self._api.get(
-                f"{self._path}/notes", order_by="created_at", sort="desc", per_page=PAGE, page=page
+                f"{self._path}/notes",
+                order_by="created_at",
+                sort="desc",
+                per_page=POSTS_PER_PAGE,
+                page=page,
             )
             # A system note records a change, such as a new label, and answers no question.
             found += (_comment(item) for item in items if not fields.flag(item, "system"))
-            if len(items) < PAGE or (_comment(items[-1]).at or since) < since:
+            if len(items) < POSTS_PER_PAGE or (_comment(items[-1]).at or since) < since:
                 break
         return found
 

@@ -12,7 +12,7 @@ from typing import Final
 from crewlet.features.outbound.api import VendorApi
 from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.thread import MAX_PAGES, PAGE, Comment, moment, parsed
+from crewlet.features.outbound.thread import MAX_PAGES, POSTS_PER_PAGE, Comment, moment, parsed
 from crewlet.sources import fields
 
 _KEY: Final = re.compile(r"\w+-[0-9]+")
@@ -36,7 +36,7 @@ class JiraThread:
         found: list[Comment] = []
         for _ in range(MAX_PAGES):
             query = {"orderBy": "-created", "expand": "properties", "startAt": str(len(found))}
-            answer = await self._api.get(self._path, **query, maxResults=PAGE)
+            answer = await self._api.get(self._path, **query, maxResults=POSTS_PER_PAGE)
             page = [_comment(item) for item in fields.items(answer, "comments")]
             found += page
             if len(found) >= (fields.number(answer, "total") or 0):

@@ -19,7 +19,7 @@ from crewlet.features.outbound.failure import PostFailed
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
-PAGE: Final = 100
+ENTRIES_PER_PAGE: Final = 100
 
 MAX_ENTRIES: Final = 10_000
 """The most entries of a list. A longer one is an error, and is never cut short.
@@ -91,11 +91,11 @@ async def _github_pages(
 
     The `Link` header is not enough: a cached page keeps its old header when the list grows.
     """
-    for page in range(1, MAX_ENTRIES // PAGE + 2):
-        answer, has_next = await api.get_page(path, **query, per_page=PAGE, page=page)
+    for page in range(1, MAX_ENTRIES // ENTRIES_PER_PAGE + 2):
+        answer, has_next = await api.get_page(path, **query, per_page=ENTRIES_PER_PAGE, page=page)
         rows = rows_of(api, answer, key)
         yield objects_in(rows)
-        if len(rows) < PAGE and not has_next:
+        if len(rows) < ENTRIES_PER_PAGE and not has_next:
             return
     raise TooLong(path)
 
@@ -107,7 +107,7 @@ async def _gitea_pages(
     seen: set[str] = set()
     read = 0
     for page in count(1):
-        rows = rows_of(api, await api.get(path, **query, limit=PAGE, page=page), key)
+        rows = rows_of(api, await api.get(path, **query, limit=ENTRIES_PER_PAGE, page=page), key)
         objects = objects_in(rows)
         new = [one for one in objects if _identity(one) not in seen]
         if objects and not new:

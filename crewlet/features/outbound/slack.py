@@ -9,7 +9,7 @@ from typing import Any, Final
 from crewlet.features.outbound.api import VendorApi
 from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.thread import MAX_PAGES, PAGE, Comment, moment
+from crewlet.features.outbound.thread import MAX_PAGES, POSTS_PER_PAGE, Comment, moment
 from crewlet.sources import chat, fields, slack_text
 
 STATUS_EVERY_S: Final = 60.0
@@ -50,7 +50,9 @@ class SlackThread:
         query |= {"ts": thread} if thread else {}
         found: list[Comment] = []
         for _ in range(MAX_PAGES):
-            answer = await self._api.get(method, **query, limit=PAGE, include_all_metadata="true")
+            answer = await self._api.get(
+                method, **query, limit=POSTS_PER_PAGE, include_all_metadata="true"
+            )
             found += map(_comment, fields.items(_checked(self._api, answer), "messages"))
             query["cursor"] = fields.text(answer, "response_metadata", "next_cursor")
             if not query["cursor"]:

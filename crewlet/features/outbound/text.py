@@ -24,7 +24,7 @@ LIMITS: Final = {
 }
 """The length of a post, in characters. Gitea states no limit."""
 
-RESERVE: Final = 200
+RESERVED_CHARS: Final = 200
 """Room for the marker and for the note that posts were left out."""
 
 MAX_POSTS: Final = 50
@@ -53,7 +53,7 @@ def posts_for(
 
     At Slack and Jira, a mention in the text becomes the name that `names` has for its account."""
     blocks = _blocks(vendor, text, mentions, names)
-    room = LIMITS[vendor] - RESERVE
+    room = LIMITS[vendor] - RESERVED_CHARS
     whole = joined(blocks)
     if _units(whole) <= room and _units(inert := _disarmed(vendor, whole)) <= room:
         return Posts((inert,))

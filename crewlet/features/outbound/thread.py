@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from crewlet.features.outbound.failure import PostFailed
 
-PAGE: Final = 100
+POSTS_PER_PAGE: Final = 100
 MAX_PAGES: Final = 20
 
 _MARKER: Final = re.compile(r"<!-- crewlet:([\w-]+) -->\s*\Z")

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from crewlet.company import Company
 
-SHORT: Final = 12
+SHORT_DIGEST_CHARS: Final = 12
 """The number of digest digits shown to users."""
 
 

@@ -23,7 +23,7 @@ ACTIVE: Final = StoreTable(
 )
 PAST: Final = StoreTable(CONFIG, "past.{number}", _CODEC, until="100 later ones", erasure="no_text")
 
-KEPT: Final = 100
+MAX_REVISIONS: Final = 100
 """The number of revisions that are kept."""
 
 
@@ -62,7 +62,7 @@ class Revisions:
         await PAST.try_write(self._store, _key(after.revision.number), after.revision)
         reached("mid_config_apply")
         await ACTIVE.write(self._store, "", revision, after.stored)
-        await self._delete_past(revision.number - KEPT)
+        await self._delete_past(revision.number - MAX_REVISIONS)
 
     async def get(self, number: int | None) -> Revision | None:
         """One revision, by default the active one; None if it is not kept."""
@@ -78,7 +78,7 @@ class Revisions:
             return []
         # One at a time: a hundred revisions of 7 MiB at once would overrun the connection.
         last = active.revision.number
-        numbers = range(max(1, last - KEPT + 1), last)
+        numbers = range(max(1, last - MAX_REVISIONS + 1), last)
         past = [await PAST.get(self._store, _key(number)) for number in numbers]
         return [*filter(None, past), active.revision]
 

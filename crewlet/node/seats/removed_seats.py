@@ -14,7 +14,7 @@ from crewlet.sources.native import TRACKER
 from crewlet.turns.runs.state_machine import Run, RunState
 from crewlet.turns.runs.store import RunStore
 
-NAMED: Final = 10
+MAX_LISTED_SEATS: Final = 10
 """Maximum number of seats that a warning lists."""
 
 type Holdings = Callable[[str], Awaitable[Mapping[str, int]]]
@@ -73,7 +73,7 @@ def warning(removed: Sequence[RemovedSeat]) -> str:
     seats = [seat for seat in removed if seat.needs_person]
     if not seats:
         return ""
-    named = [seat.text for seat in seats[:NAMED]]
-    if len(seats) > NAMED:
-        named.append(f"`crewlet seats` lists {len(seats) - NAMED} more")
+    named = [seat.text for seat in seats[:MAX_LISTED_SEATS]]
+    if len(seats) > MAX_LISTED_SEATS:
+        named.append(f"`crewlet seats` lists {len(seats) - MAX_LISTED_SEATS} more")
     return "; ".join([*named, way_out(seats[0].handle if len(seats) == 1 else "HANDLE")])

@@ -14,8 +14,7 @@ from actors.system import VirtualTime
 from crewlet.broker.retained import RetainsEvents
 from crewlet.common.chores import Chore
 from crewlet.node.core import NodeCore
-from crewlet.storage.event_store.copies import FOLDER as FOLDER
-from crewlet.storage.event_store.copies import take_restored
+from crewlet.storage.event_store.copies import RECORD_FOLDER, take_restored
 from crewlet.storage.event_store.custody import Custody, CustodyReader
 from crewlet.storage.event_store.custody_handover import Handover
 from crewlet.storage.event_store.custody_staging import StagingFolder, StagingInMemory
@@ -33,7 +32,7 @@ def open_record(core: NodeCore, closers: AsyncExitStack) -> EventStore:
         take_restored(data, core.node_id)
     virtual = isinstance(asyncio.get_running_loop(), VirtualTime)
     stream = core.settings.stream
-    folder = None if data is None else data / FOLDER
+    folder = None if data is None else data / RECORD_FOLDER
     days = math.ceil(stream.event_retention_hours / 24)
     store = EventStore(folder, core.clock, threads=not virtual, keep_days=days)
     closers.push_async_callback(store.stop)

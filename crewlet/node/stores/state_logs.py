@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from crewlet.node.stores.holders import HolderLink
     from crewlet.storage.statelog.copy.replica import Replica
 
-FOLDER: Final = "state"
+COPIES_FOLDER: Final = "state"
 """The copies' folder inside the data folder."""
 
 log = structlog.get_logger(__name__)
@@ -71,7 +71,7 @@ class StateLogRunner:
     """Owns the node's `StateLogService`. Without a data folder the copies are kept in memory."""
 
     def __init__(self, core: NodeCore) -> None:
-        folder = None if core.data is None else core.data / FOLDER
+        folder = None if core.data is None else core.data / COPIES_FOLDER
         self.service = StateLogService(
             (),
             self._replica,

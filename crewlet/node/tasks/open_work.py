@@ -25,7 +25,7 @@ from crewlet.turns.runs.events import held_events, resumed_turn, triggers_of
 from crewlet.turns.runs.store import ROWS as RUNS
 from crewlet.turns.stages import source_key
 
-PAGE: Final = 100
+MESSAGES_PER_READ: Final = 100
 
 type OpenIds = Callable[[], Awaitable[Iterable[str]]]
 """Returns the ids of the messages and channels that a feature's open work needs."""
@@ -117,7 +117,7 @@ async def inbox_messages(broker: CompanyBroker) -> AsyncGenerator[tuple[str, Wai
 
 
 async def messages_in(
-    broker: CompanyBroker, mailbox: Mailbox, after: int = 0, first_page: int = PAGE
+    broker: CompanyBroker, mailbox: Mailbox, after: int = 0, first_page: int = MESSAGES_PER_READ
 ) -> AsyncGenerator[tuple[Waiting, Event]]:
     """Yield a mailbox's messages after this position, oldest first.
 
@@ -129,7 +129,7 @@ async def messages_in(
             with suppress(CorruptEvent):
                 yield message, decode(message.body)
         after = page[-1].position
-        limit = PAGE
+        limit = MESSAGES_PER_READ
 
 
 async def _page(
@@ -137,4 +137,4 @@ async def _page(
 ) -> Sequence[Waiting]:
     if isinstance(broker, PeeksFurther):
         return await broker.peek_after(mailbox, after, limit)
-    return [one for one in await broker.peek(mailbox, PAGE) if one.position > after]
+    return [one for one in await broker.peek(mailbox, MESSAGES_PER_READ) if one.position > after]

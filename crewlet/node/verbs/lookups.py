@@ -5,7 +5,7 @@ from actors.messages import BoxState, Description
 from actors.node import ROUTER
 from crewlet import topics
 from crewlet.company import Seat
-from crewlet.framework.operation import SHOWN, agent_of
+from crewlet.framework.operation import MAX_QUOTED_CHARS, agent_of
 from crewlet.node.parts import NodeParts
 from crewlet.node.revisions.roster import RosterEntry
 from crewlet.turns.context import NodeTurnContext
@@ -53,4 +53,6 @@ def box_of(described: Description, name: str) -> BoxState:
         if box.box == name:
             return box
     names = ", ".join(box.box for box in described.boxes)
-    raise Refused("unknown_box", f"{described.name} has no box {name[:SHOWN]!r}; it has: {names}")
+    raise Refused(
+        "unknown_box", f"{described.name} has no box {name[:MAX_QUOTED_CHARS]!r}; it has: {names}"
+    )

@@ -18,7 +18,7 @@ _FORGE: Final = re.compile(r"avi:confluence:([a-z_]{1,40}):([a-z_]{1,40})(?::[\w
 """A Forge event name, such as `avi:confluence:created:page`: the action, then the object."""
 _ID: Final = re.compile(r"[1-9][0-9]{0,18}", re.ASCII)
 _PAGES: Final = frozenset({"page", "blogpost", "blog"})
-_DEPTH: Final = 5
+_MAX_LEVELS_TO_PAGE: Final = 5
 """Maximum number of levels searched from a comment up to its page."""
 
 _LIFECYCLE: Final = frozenset({"created", "updated", "moved", "restored", "archived", "unarchived"})
@@ -115,7 +115,7 @@ def addressed(name: str, payload: Payload) -> Iterator[str]:
 
 def _page_of(thing: Payload) -> Payload:
     """Walk from a comment up to its page, through `container` or `parent`."""
-    for _ in range(_DEPTH):
+    for _ in range(_MAX_LEVELS_TO_PAGE):
         kind = fields.text(thing, "contentType") or fields.text(thing, "type")
         if kind in _PAGES:
             return thing

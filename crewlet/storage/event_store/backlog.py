@@ -17,7 +17,7 @@ from crewlet.storage.event_store.writer import RETRY_S, Writer
 
 MAX_EVENTS: Final = 10_000
 MAX_BYTES: Final = 32 * 2**20
-BATCH: Final = 1000
+EVENTS_PER_BATCH: Final = 1000
 LINGER_S: Final = 0.05
 """How long the thread waits for more events before it commits."""
 
@@ -41,7 +41,7 @@ def further_wait_s(events: int, span_s: float) -> float:
     The wait ends before a batch is full at that rate."""
     if events < BUSY_RATE * span_s or not events:
         return 0.0
-    return max(0.0, min(BUSY_LINGER_S - LINGER_S, (BATCH - events) * span_s / events))
+    return max(0.0, min(BUSY_LINGER_S - LINGER_S, (EVENTS_PER_BATCH - events) * span_s / events))
 
 
 class Backlog:
@@ -110,7 +110,7 @@ class Backlog:
         taken_at = time.monotonic()
         while not self._ended:
             busy = self._work.wait(RETRY_S)
-            if busy and len(self._events) < BATCH and not self._hurry.wait(LINGER_S):
+            if busy and len(self._events) < EVENTS_PER_BATCH and not self._hurry.wait(LINGER_S):
                 self._hurry.wait(further_wait_s(len(self._events), time.monotonic() - taken_at))
             taken_at = time.monotonic()
             self._work.clear()
@@ -124,7 +124,7 @@ class Backlog:
         jobs = [self._jobs.popleft() for _ in range(len(self._jobs))]
         left = len(self._events)
         while left:
-            batch = [self._events.popleft() for _ in range(min(left, BATCH))]
+            batch = [self._events.popleft() for _ in range(min(left, EVENTS_PER_BATCH))]
             left -= len(batch)
             self._write(batch)
         for job, future in jobs:

@@ -8,7 +8,7 @@ from crewlet.events import types
 from crewlet.storage.event_store.rows import Filter, Key, micros
 from crewlet.storage.event_store.schema import packed
 
-LATEST: Final = 2**62
+END_OF_TIME_US: Final = 2**62
 
 _TEXT: Final = (
     "(instr(lower(summary), :text) OR instr(lower(type), :text) "
@@ -64,5 +64,7 @@ def conditions_of(wanted: Filter) -> Conditions:
 def span_of(wanted: Filter, before: Key | None = None, floor: int = 0) -> tuple[int, Key]:
     """Return the first microsecond to read, and the key below which rows count."""
     low = floor if wanted.since is None else max(floor, micros(wanted.since))
-    high = Key(LATEST if wanted.until is None else micros(wanted.until), "")
-    return min(max(low, -LATEST), LATEST), high if before is None else min(high, before)
+    high = Key(END_OF_TIME_US if wanted.until is None else micros(wanted.until), "")
+    return min(max(low, -END_OF_TIME_US), END_OF_TIME_US), high if before is None else min(
+        high, before
+    )

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from crewlet.events import types
 from crewlet.events.phases import Spend, total
 from crewlet.storage.event_store.added import Cursor, last_row
-from crewlet.storage.event_store.conditions import LATEST, conditions_of, span_of
+from crewlet.storage.event_store.conditions import END_OF_TIME_US, conditions_of, span_of
 from crewlet.storage.event_store.rows import ConversationSubtotal, Filter, Key
 from crewlet.storage.event_store.schema import uncompressed
 
@@ -65,7 +65,7 @@ class FailuresAndSpend(Struct, frozen=True):
 
     failed: int = 0
     spend: Spend = Spend()
-    first: int = LATEST
+    first: int = END_OF_TIME_US
 
     def __add__(self, other: FailuresAndSpend) -> FailuresAndSpend:
         spend = total([self.spend, other.spend])
@@ -96,8 +96,8 @@ class ConversationSums:
         self._new: set[str] = set()  # the turns that were found since
         self._first_runs: set[str] = set()  # the turns that have a start which is no resumption
         self._seats: set[str] = set()
-        self._first_start = LATEST
-        self._last = (-LATEST, "", "")  # the time, the id and the turn of the latest start
+        self._first_start = END_OF_TIME_US
+        self._last = (-END_OF_TIME_US, "", "")  # the time, the id and the turn of the latest start
         self._item = ""
         self._totals = FailuresAndSpend()
 

@@ -9,7 +9,7 @@ import apsw
 
 from crewlet.storage import sqlite
 
-FOLDER: Final = "record"
+RECORD_FOLDER: Final = "record"
 
 
 def copy_day(source: Path, target: Path) -> None:
@@ -25,12 +25,12 @@ def restored_folder(data: Path, node: str) -> Path:
 
     Only that node may take them over, because usage is counted for each node.
     """
-    return data / f"{FOLDER}.of-{quote(node, safe='')}"
+    return data / f"{RECORD_FOLDER}.of-{quote(node, safe='')}"
 
 
 def restored_nodes(data: Path) -> list[str]:
     """Return the ids whose restored events wait in a folder on which no node has run yet."""
-    if (data / FOLDER).exists():
+    if (data / RECORD_FOLDER).exists():
         return []
     prefix = restored_folder(data, "").name
     return [unquote(path.name.removeprefix(prefix)) for path in sorted(data.glob(f"{prefix}*"))]
@@ -39,4 +39,4 @@ def restored_nodes(data: Path) -> list[str]:
 def take_restored(data: Path, node: str) -> None:
     """Make the node's restored events its event store, unless it still has one."""
     with contextlib.suppress(OSError):  # there is none, or the node still has its own
-        restored_folder(data, node).rename(data / FOLDER)
+        restored_folder(data, node).rename(data / RECORD_FOLDER)

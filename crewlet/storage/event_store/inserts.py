@@ -11,7 +11,7 @@ import apsw
 
 from crewlet.storage.event_store.schema import SUMS, TALLIES, Entry, columns_of
 
-_SIZES: Final = (256, 64, 16, 4, 1)
+_ROWS_PER_INSERT: Final = (256, 64, 16, 4, 1)
 """The numbers of rows that one INSERT may have, largest first.
 
 Large statements are faster: each gives up the interpreter lock, and a busy event loop takes up to 5
@@ -70,9 +70,9 @@ def _add_to_sums(db: apsw.Connection, new: Sequence[Entry], item_of: Callable[[s
 def _insert_rows(
     db: apsw.Connection, into: str, rows: Sequence[tuple[Any, ...]], suffix: str = ""
 ) -> None:
-    """Run `INSERT {into} VALUES ... {then}` for all rows, in statements of the sizes in _SIZES."""
+    """Run `INSERT {into} VALUES ... {then}` for all rows, with _ROWS_PER_INSERT in each."""
     done = 0
-    for size in _SIZES:
+    for size in _ROWS_PER_INSERT:
         while len(rows) - done >= size:
             placeholders = ",".join([f"({','.join('?' * len(rows[0]))})"] * size)
             values = tuple(chain.from_iterable(rows[done : done + size]))

@@ -17,7 +17,12 @@ from msgspec.structs import replace
 
 from crewlet.events import decode, types
 from crewlet.storage.event_store.added import AddedPage, Cursor, added, last_row
-from crewlet.storage.event_store.conditions import LATEST, Conditions, conditions_of, span_of
+from crewlet.storage.event_store.conditions import (
+    END_OF_TIME_US,
+    Conditions,
+    conditions_of,
+    span_of,
+)
 from crewlet.storage.event_store.conversation_sums import ConversationSums, KeptSums
 from crewlet.storage.event_store.day_files import FAILURES, DayFiles
 from crewlet.storage.event_store.rows import (
@@ -197,7 +202,7 @@ class Reader:
             by_day.setdefault(key.microseconds // DAY, []).append(key)
         found = {
             event.row.key: event
-            for day in self._days_between(-LATEST)
+            for day in self._days_between(-END_OF_TIME_US)
             if day in by_day
             for event in self._select(day, sql, {"among": _json(by_day[day])}, read_event)
         }
@@ -417,7 +422,7 @@ class Reader:
 
     # -- days -------------------------------------------------------------------------
 
-    def _days_between(self, low: int, high: int = LATEST) -> list[int]:
+    def _days_between(self, low: int, high: int = END_OF_TIME_US) -> list[int]:
         """Return the stored days that overlap the times `low` to `high`, oldest first."""
         try:
             days = self._days.days()

@@ -19,7 +19,7 @@ from crewlet.events.envelope import at, read_wire
 from crewlet.storage.event_store.rows import NotCommitted, micros, moment
 from crewlet.storage.event_store.schema import MINUTE
 from crewlet.storage.event_store.store import EventStore
-from crewlet.storage.event_store.writer import OVERLAP, RETRY_S
+from crewlet.storage.event_store.writer import REFILL_OVERLAP_US, RETRY_S
 
 REFILL_DELAY_S: Final = 2.0
 BETWEEN_PAGES_S: Final = 0.02
@@ -49,7 +49,7 @@ class Refill:
     def look_for(self, topic: str, event: Event) -> None:
         """Ask for a refill after a publish without an answer: only the broker knows its result."""
         if matches(topics.EVENTS, topic):
-            since = micros(event.timestamp) - OVERLAP
+            since = micros(event.timestamp) - REFILL_OVERLAP_US
             self._store.gaps.refill_from(since)
             asyncio.get_running_loop().call_later(
                 SECOND_REFILL_S, self._store.gaps.refill_from, since

@@ -31,7 +31,7 @@ from crewlet.storage.event_store.schema import DAY, MINUTE, Entry
 
 RETRY_S: Final = 30.0
 TIDY_S: Final = 1.0
-OVERLAP: Final = 2 * MINUTE
+REFILL_OVERLAP_US: Final = 2 * MINUTE
 """How long before the newest stored event a refill from the broker begins."""
 
 LONGEST_SLEEP: Final = 7 * DAY
@@ -89,7 +89,9 @@ class Writer:
         newest = self._newest(now)
         if killed and newest is not None:
             self._gaps.lost(newest, now, KILLED)
-        self._gaps.refill_from(now - self._retention_us if newest is None else newest - OVERLAP)
+        self._gaps.refill_from(
+            now - self._retention_us if newest is None else newest - REFILL_OVERLAP_US
+        )
         self.tidy()
 
     def _newest(self, now: int) -> int | None:

@@ -13,7 +13,7 @@ from crewlet.storage.event_store.rows import Key
 CHECK_BYTES: Final = 6
 """The checksum detects a damaged cursor. It is not a secret: a cursor grants no access."""
 
-LATEST: Final = 2**62
+END_OF_TIME_US: Final = 2**62
 
 
 def cursor_of(listing: str, key: Key | None) -> str:
@@ -31,7 +31,7 @@ def key_of(listing: str, cursor: str) -> Key | None:
         return None
     with suppress(ValueError, msgspec.MsgspecError):
         key = msgspec.json.decode(urlsafe_b64decode(cursor + "==")[:-CHECK_BYTES], type=Key)
-        if cursor_of(listing, key) == cursor and abs(key.microseconds) < LATEST:
+        if cursor_of(listing, key) == cursor and abs(key.microseconds) < END_OF_TIME_US:
             return key
     text = f"this is not a cursor of {listing}: copy it whole from the previous page, or omit it"
     raise Refused("bad_cursor", text, exit=2)

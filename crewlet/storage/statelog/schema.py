@@ -23,7 +23,7 @@ from crewlet.storage.statelog.verdicts import LedgerEntry
 
 VERSION: Final = 1
 """The `user_version` of a new file."""
-NEWEST: Final = 2
+MAX_USER_VERSION: Final = 2
 """The highest `user_version` that this release can open. A domain's migration may set it."""
 
 TABLES: Final = """
@@ -182,7 +182,7 @@ def check_usable(db: apsw.Connection, domain: Domain) -> int:
     """Return how many of the domain's statements a file has run, or raise UnusableFile."""
     newer = "a newer version of crewlet wrote the file; upgrade this node"
     version = db.pragma("user_version")
-    if version > NEWEST:
+    if version > MAX_USER_VERSION:
         raise UnusableFile(f"{newer} (format {version})")
     try:
         stream, statements = db.execute("SELECT stream, statements FROM log_checkpoint").get

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from actors.delivery import Fence
 
-BITS: Final = 2**23
+FILTER_BITS: Final = 2**23
 """One MiB for all seats of a node. After a million keys, one new key in nine is read in vain."""
 
 LIST_AFTER: Final = 3
@@ -45,7 +45,7 @@ class LedgerKeys:
     @cached_property
     def _bits(self) -> bytearray:
         """The filter, made on first use: a ledger that is only read needs none."""
-        return bytearray(BITS // 8)
+        return bytearray(FILTER_BITS // 8)
 
     def add(self, keys: Iterable[str]) -> None:
         for key in keys:
@@ -77,5 +77,5 @@ class LedgerKeys:
 
 def _bit_of(key: str) -> tuple[int, int]:
     """Return the index of the key's byte in the filter, and the mask of its bit."""
-    at, bit = divmod(zlib.crc32(key.encode()) % BITS, 8)
+    at, bit = divmod(zlib.crc32(key.encode()) % FILTER_BITS, 8)
     return at, 1 << bit

@@ -15,7 +15,7 @@ from crewlet.broker.coordination.table import StoreTable
 from crewlet.turns.contract.turn import Note
 from crewlet.turns.notes.inbox import MAX_WAITING
 
-MOST: Final = 2 * MAX_WAITING
+MAX_SAVED_NOTES: Final = 2 * MAX_WAITING
 """How many notes a seat's row keeps, the newest.
 
 Older ones belong to turns that were interrupted and never ran again.
@@ -57,7 +57,9 @@ class SavedNotes:
     async def add(self, handle: str, saved: SavedNote) -> None:
         """Store a note for a running turn of a seat on this node."""
         self._told_here.add(handle)
-        await NOTES.change(self._store, handle, lambda known: [*known, saved][-MOST:], [])
+        await NOTES.change(
+            self._store, handle, lambda known: [*known, saved][-MAX_SAVED_NOTES:], []
+        )
 
     async def of(self, handle: str, fence: Fence | None) -> list[SavedNote]:
         """Return the notes of a seat that this node owns under `fence`."""

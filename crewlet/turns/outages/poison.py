@@ -12,7 +12,7 @@ FAILURES_TO_BLAME: Final = 3
 """A message is blamed after this many failures that each followed another turn's success. A flaky
 provider rarely causes that, and blaming it wrongly costs one delivery."""
 
-PATIENCE: Final = 10
+FAILURES_BEFORE_OTHERS: Final = 10
 """After this many failures in a row of a message that is not blamed, the seat tries its other
 messages first. The tenth failure comes about 30 minutes after the first."""
 
@@ -51,7 +51,7 @@ def blame(suspect: Suspect) -> Blame:
     """The cause of the last failure. A message blamed earlier is not blamed for a later outage."""
     if suspect.fresh and suspect.proven >= FAILURES_TO_BLAME:
         return "message"
-    return "unclear" if suspect.failures % PATIENCE == 0 else "provider"
+    return "unclear" if suspect.failures % FAILURES_BEFORE_OTHERS == 0 else "provider"
 
 
 class PoisonDetector:

@@ -2,7 +2,7 @@
 
 from actors.admin import Refused
 from crewlet.company import Company
-from crewlet.framework.operation import KNOWN, SHOWN
+from crewlet.framework.operation import MAX_LISTED_SEATS, MAX_QUOTED_CHARS
 
 
 def is_person(company: Company, handle: str) -> bool:
@@ -21,6 +21,8 @@ def person_for(company: Company, named: str | None) -> str:
         approves_all = all(company.approvals.approvers.values())
         return humans[0] if len(humans) == 1 and approves_all else ""
     if named and named not in humans:
-        known = ", ".join(humans[:KNOWN]) or "none; add a role with `kind: human`"
-        raise Refused("unknown_seat", f"{named[:SHOWN]!r} is not a human seat; there are: {known}")
+        known = ", ".join(humans[:MAX_LISTED_SEATS]) or "none; add a role with `kind: human`"
+        raise Refused(
+            "unknown_seat", f"{named[:MAX_QUOTED_CHARS]!r} is not a human seat; there are: {known}"
+        )
     return named

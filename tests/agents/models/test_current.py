@@ -10,7 +10,7 @@ from crewlet.agents.models import gemini_wire
 from crewlet.agents.models.model import Model
 from crewlet.agents.models.prices import price_list
 from crewlet.company.load import read_company
-from crewlet.company.model_names import CURRENT, NEWEST, family_of
+from crewlet.company.model_names import CURRENT, VERSION_IF_UNSTATED, family_of
 from crewlet.company.problems import Report
 from crewlet.company.templates import TEMPLATES, Team
 from crewlet.node.doctor.prices import doubt_about_price, guessed_prices
@@ -24,9 +24,9 @@ pytestmark = [pytest.mark.real, pytest.mark.quick]  # prices are looked up in a 
 @pytest.mark.parametrize(
     ("name", "family"),
     [
-        ("gemini-helium", ("gemini", NEWEST)),
-        ("~anthropic/claude-sonnet-latest", ("claude", NEWEST)),
-        ("gpt-astra", ("gpt", NEWEST)),
+        ("gemini-helium", ("gemini", VERSION_IF_UNSTATED)),
+        ("~anthropic/claude-sonnet-latest", ("claude", VERSION_IF_UNSTATED)),
+        ("gpt-astra", ("gpt", VERSION_IF_UNSTATED)),
         ("gpt-10.12", ("gpt", (10, 12))),
         ("us.anthropic.claude-haiku-4-5-20251001-v1:0", ("claude", (4, 5))),
         ("claude-opus-4-20250514", ("claude", (4, 0))),

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from crewlet.company import check_text, parse_company
 from crewlet.company.node_file import SearchSettings
 from crewlet.company.sections import search as section
-from crewlet.features.knowledge.vectors.chunks import MAX_CHUNKS, SIZE, chunks
+from crewlet.features.knowledge.vectors.chunks import CHUNK_CHARS, MAX_CHUNKS, chunks
 from crewlet.features.knowledge.vectors.feature import SPEC
 from tests.features.derived.endpoint import Endpoint, search_key
 from tests.storage.statelog.served import USING, Fleet, on_fleet
@@ -86,7 +86,7 @@ def test_pages_and_items_are_found_by_meaning_and_words_still_come_first(model):
 
 @pytest.mark.certifies(3801)
 def test_a_filter_finds_an_item_that_others_outrank_by_meaning(model, monkeypatch):
-    monkeypatch.setattr("crewlet.storage.statelog.search.meaning.DEPTH", 1)
+    monkeypatch.setattr("crewlet.storage.statelog.search.meaning.HITS_PER_RANKING", 1)
 
     async def test(fleet):
         node = await fleet.start(company=HYBRID)
@@ -307,7 +307,7 @@ def test_windows_cover_the_text_in_order_and_are_bounded(runs):
     assert all(
         body[one.offset :].lstrip().startswith(p) for one, p in zip(found, parts, strict=True)
     )
-    assert max(map(len, parts)) <= 2 * SIZE
+    assert max(map(len, parts)) <= 2 * CHUNK_CHARS
 
 
 def test_a_huge_page_has_its_first_windows():

@@ -115,7 +115,7 @@ def test_pruning_keeps_the_entries_of_all_that_the_broker_has(tmp_path, monkeypa
             await drop_events(node.broker)
             assert await is_erased_whole(node, "ada")
 
-    monkeypatch.setattr(name_index, "RUN", 1)
+    monkeypatch.setattr(name_index, "MAX_ENTRIES_PER_RUN", 1)
     asyncio.run(main())
 
 

@@ -9,7 +9,7 @@ from crewlet.broker.coordination.store import CONFIG, Conflict, Store
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
 from crewlet.node.revisions.revision import Revision, revision_of
-from crewlet.node.revisions.store import KEPT, Revisions
+from crewlet.node.revisions.store import MAX_REVISIONS, Revisions
 from tests.broker.coordination.stores import both, run
 
 NOW = datetime(2026, 3, 1, tzinfo=UTC)
@@ -93,11 +93,11 @@ def test_an_unreadable_revision_is_unknown_and_not_absent(kind: str, tmp_path: P
 def test_the_oldest_revisions_are_deleted(tmp_path: Path):
     async def play(one: Store, other: Store) -> None:
         here = Revisions(one)
-        for number in range(KEPT + 5):
+        for number in range(MAX_REVISIONS + 5):
             active = await here.active()
             await here.activate(after(active and active.revision, f"g{number}"), active)
         kept = await here.all()
-        assert kept[-1].number == KEPT + 5 and kept[0].number == 6
-        assert len(kept) == KEPT
+        assert kept[-1].number == MAX_REVISIONS + 5 and kept[0].number == 6
+        assert len(kept) == MAX_REVISIONS
 
     run("memory", tmp_path, play)

@@ -49,7 +49,7 @@ async def test_a_node_that_joins_after_a_trim_adopts_in_chunks_under_a_hold(flee
         return await hold.__func__(self, bucket, key, value)
 
     monkeypatch.setattr(type(fleet.client.store), "put", put)
-    monkeypatch.setattr(files, "CHUNK", 8192)
+    monkeypatch.setattr(files, "READ_BYTES", 8192)
     monkeypatch.setattr(files, "read_chunk", lambda path, at: offsets.append(at) or read(path, at))
     b = await fleet.node("b")
     await asyncio.sleep(1)

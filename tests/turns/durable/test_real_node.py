@@ -12,7 +12,7 @@ import pytest
 
 from crewlet import Client
 from crewlet.errors import NodeRefused, TaskFailed
-from crewlet.storage.event_store.copies import FOLDER
+from crewlet.storage.event_store.copies import RECORD_FOLDER
 from tests.client.nodes import OnNewLoops, Served
 from tests.end_to_end.harness import until
 from tests.end_to_end.test_single_node import crewlet
@@ -212,7 +212,7 @@ def test_a_task_that_a_crash_has_kept_from_the_record_makes_only_its_own_page_pa
         client.request("dev", "hello", conversation=name)
     (lost,) = client.history("dev", "ada").exchanges
     desk.node.kill()
-    for file in (desk.socket / FOLDER).glob("*.db"):
+    for file in (desk.socket / RECORD_FOLDER).glob("*.db"):
         with closing(sqlite3.connect(file)) as db, db:
             db.execute("DELETE FROM event WHERE id = ?", (lost.event_id,))
     desk.start()

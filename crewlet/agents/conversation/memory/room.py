@@ -15,9 +15,9 @@ from crewlet.agents.models.reply import BYTES_PER_TOKEN
 from crewlet.company import Company
 from crewlet.events.phases import Round
 
-ROUNDS: Final = 10
+ASSUMED_ROUNDS: Final = 10
 HISTORY_SHARE: Final = 0.25
-"""The share of a turn's limits that the history may use, if it is sent in ROUNDS rounds.
+"""The share of a turn's limits that the history may use, if it is sent in ASSUMED_ROUNDS rounds.
 
 For a seat whose turns have fewer rounds, that number is used.
 """
@@ -32,7 +32,7 @@ async def affordable_bytes(company: Company, handle: str) -> int:
     tokens = MAX_BYTES // BYTES_PER_TOKEN
     model = company.models.get(agent.models[0])
     has_tools = model is None or model.endpoint.tools
-    rounds = min(agent.rounds or ROUNDS, ROUNDS) if has_tools else 1
+    rounds = min(agent.rounds or ASSUMED_ROUNDS, ASSUMED_ROUNDS) if has_tools else 1
     fractions = [1.0]
     if agent.max_tokens:
         fractions.append(HISTORY_SHARE * agent.max_tokens / (rounds * tokens))

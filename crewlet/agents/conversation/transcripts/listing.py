@@ -16,7 +16,7 @@ from crewlet.agents.conversation.transcripts.segments import PARTS, segment_of
 from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.agents.conversation.transcripts.span import Span
 from crewlet.agents.conversation.transcripts.sweeper import open_logs, open_span
-from crewlet.agents.conversation.transcripts.transcript import SHORT
+from crewlet.agents.conversation.transcripts.transcript import DIGEST_PREFIX_CHARS
 from crewlet.broker.coordination.archive import TRANSCRIPTS, newest_first
 
 MAX_TURNS_READ_PER_ROW: Final = 20
@@ -90,7 +90,7 @@ async def _logs_with_open_rows(transcripts: Transcripts, handle: str) -> dict[st
 
 async def conversations_by_digest(transcripts: Transcripts, handle: str, digest: str) -> set[str]:
     """The seat's conversations whose SHA-256 starts with these ten hex digits."""
-    if not re.fullmatch(f"[0-9a-f]{{{SHORT}}}", digest):
+    if not re.fullmatch(f"[0-9a-f]{{{DIGEST_PREFIX_CHARS}}}", digest):
         return set()
     store = transcripts.keeping.store
     prefix = f"{handle}.{digest}."

@@ -42,7 +42,7 @@ For as long after the read began, a write need not check that its key is free: t
 second write of a key for at least a minute.
 """
 
-SHORT: Final = 10
+DIGEST_PREFIX_CHARS: Final = 10
 """The length of the first part of a conversation's digest; see `key_of`."""
 
 
@@ -69,7 +69,7 @@ def key_of(handle: str, conversation: str) -> str:
     of the conversation's branch.
     """
     digest = digest_of(conversation.encode(errors="replace"))
-    return f"{handle}.{digest[:SHORT]}.{digest[SHORT:]}"
+    return f"{handle}.{digest[:DIGEST_PREFIX_CHARS]}.{digest[DIGEST_PREFIX_CHARS:]}"
 
 
 def positions_in(keys: Iterable[str]) -> list[int]:

@@ -29,7 +29,7 @@ HEADROOM_BYTES: Final = 64 * 1024
 PENDING_BYTES: Final = 64 * 1024 * 1024
 """What may wait for a stalled or absent server before sending is refused."""
 
-OLDEST: Final = (2, 14, 1)
+MIN_SERVER_VERSION: Final = (2, 14, 1)
 """The oldest usable nats-server. At a restart, earlier ones lose a message that has reached their
 delivery limit."""
 
@@ -166,10 +166,10 @@ def _check_server(client: Client) -> None:
     """Raise BrokerRefused if the server is too old, or refuses messages of the largest size."""
     version = client.connected_server_version
     numbers = version.major, version.minor, version.patch
-    if numbers < OLDEST:
+    if numbers < MIN_SERVER_VERSION:
         raise BrokerRefused(
             f"the server is nats-server {'.'.join(map(str, numbers))}, which can lose messages: "
-            f"upgrade it to {'.'.join(map(str, OLDEST))} or later"
+            f"upgrade it to {'.'.join(map(str, MIN_SERVER_VERSION))} or later"
         )
     if client.max_payload < RECORD_BYTES:
         whose = "server" if client.max_payload == client._server_info["max_payload"] else "account"

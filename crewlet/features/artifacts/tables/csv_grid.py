@@ -15,7 +15,7 @@ from crewlet.storage.statelog.domain import Rejected
 
 DELIMITERS: Final = "\t;,|"
 BLANK: Final = " \t\r\n"
-SAMPLE: Final = 200
+SAMPLED_RECORDS: Final = 200
 """How many records are examined to find the delimiter and the header."""
 
 _HINT: Final = re.compile(r'"?sep=(.)"?[,;\t]*(?:\r\n|\r|\n)', re.IGNORECASE)
@@ -61,14 +61,16 @@ def read_grid(text: str, delimiter: str = "", header_line: int = 0) -> Grid:
         first = 2
         delimiter = delimiter or hint[1]
     delimiter = delimiter or _delimiter_of(text)
-    records = list(islice(_records(text, delimiter, first), MAX_ROWS + SAMPLE + 1))
+    records = list(islice(_records(text, delimiter, first), MAX_ROWS + SAMPLED_RECORDS + 1))
     at = sum(one.line < header_line for one in records) if header_line else _header_at(records)
     if at >= len(records):
         raise Rejected("bad_file", f"the file {'has no header line' if records else 'is empty'}")
     header = records[at]
     # A header such as `a, b, c` shows that a space follows each delimiter.
     if len(header.cells) > 1 and all(cell.startswith(" ") for cell in header.cells[1:]):
-        records = list(islice(_records(text, delimiter, first, spaced=True), MAX_ROWS + SAMPLE + 1))
+        records = list(
+            islice(_records(text, delimiter, first, spaced=True), MAX_ROWS + SAMPLED_RECORDS + 1)
+        )
         header = records[at]
     rows = [one for one in records[at + 1 :] if one.cells != header.cells or _is_export(text)]
     for line, cells in rows:
@@ -114,7 +116,7 @@ def _delimiter_of(text: str) -> str:
     def score(delimiter: str) -> tuple[float, int]:
         records: list[Record] = []
         with suppress(Rejected):
-            records.extend(islice(_records(text, delimiter, 1), SAMPLE))
+            records.extend(islice(_records(text, delimiter, 1), SAMPLED_RECORDS))
         table = records[_header_at(records) :]
         if not table or (width := len(table[0].cells)) < 2:
             return 0, 0
@@ -132,7 +134,7 @@ def _header_at(records: list[Record]) -> int:
 
     A title starts in the first cell, and fills at most half as many cells as a usual row.
     """
-    sample = records[:SAMPLE]
+    sample = records[:SAMPLED_RECORDS]
     usual = Counter(one.filled for one in sample if one.filled > 1).most_common(1)
     for at, record in enumerate(sample if usual else ()):
         is_title = record.filled * 2 <= usual[0][0] and record.cells[0].strip()

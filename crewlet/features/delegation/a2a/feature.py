@@ -18,7 +18,7 @@ from crewlet.features.delegation.a2a.maintenance import ChannelMaintenance
 from crewlet.features.delegation.a2a.replies import ReplyOutbox
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.framework.feature import Host, Parts, Singleton
-from crewlet.framework.operation import SHOWN, Rows, Verbs, agent_of
+from crewlet.framework.operation import MAX_QUOTED_CHARS, Rows, Verbs, agent_of
 from crewlet.framework.paging import Paged
 from crewlet.turns.hooks import TurnHooks
 from crewlet.turns.inquiries.rules import reply_id, request_id
@@ -107,8 +107,8 @@ async def show(host: Host, args: OneChannel, caller: Caller) -> Rows:
     if stored is None:
         raise Refused(
             "not_found",
-            f"there is no channel {args.channel[:SHOWN]!r}: a record is deleted seven days "
-            "after the channel closes; `crewlet channel ls --all` lists the stored ones",
+            f"there is no channel {args.channel[:MAX_QUOTED_CHARS]!r}: a record is deleted "
+            "seven days after the channel closes; `crewlet channel ls --all` lists the stored ones",
         )
     channel = stored.channel
     fields = msgspec.to_builtins(channel)
@@ -139,7 +139,7 @@ async def ask(host: Host, args: Ask, caller: Caller) -> Rows:
     if context is None:
         raise Refused(
             "no_turn",
-            f"no turn {args.turn[:SHOWN]!r} runs on {host.node_id}: only a running turn "
+            f"no turn {args.turn[:MAX_QUOTED_CHARS]!r} runs on {host.node_id}: only a running turn "
             "can ask, and only on its own node",
         )
     try:

@@ -22,7 +22,15 @@ from crewlet.features.knowledge.learning.lesson import (
 )
 from crewlet.features.knowledge.learning.lessons import Change, Lessons
 from crewlet.framework.feature import Host
-from crewlet.framework.operation import ACT, SHOWN, Done, Rows, Verbs, agent_of, the_handle
+from crewlet.framework.operation import (
+    ACT,
+    MAX_QUOTED_CHARS,
+    Done,
+    Rows,
+    Verbs,
+    agent_of,
+    the_handle,
+)
 from crewlet.framework.people import speaks_as_person
 from crewlet.framework.todo import Todo
 
@@ -199,7 +207,7 @@ async def _find(subject: Subject, id: str) -> Lesson:
         if row.key == key:
             return row
     remedy = f"`crewlet lesson ls --seat {handle}` lists its lessons"
-    raise Refused("unknown_lesson", f"{handle} has no lesson {key[:SHOWN]!r}; {remedy}")
+    raise Refused("unknown_lesson", f"{handle} has no lesson {key[:MAX_QUOTED_CHARS]!r}; {remedy}")
 
 
 def teacher(host: Host, handle: str, caller: Caller) -> str:

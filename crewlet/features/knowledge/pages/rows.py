@@ -10,7 +10,7 @@ from crewlet.features.knowledge.pages import names, versions
 from crewlet.storage.statelog.domain import Rejected, Tables
 from crewlet.storage.statelog.envelope import SEAT
 
-SHOWN: Final = 260
+MAX_QUOTED_CHARS: Final = 260
 """Maximum length of user input that an error repeats, in characters."""
 
 REVIEWED: Final = "reviewed"
@@ -159,7 +159,7 @@ def require(tables: Tables, reference: str) -> Page:
         hint = f"the spaces are {', '.join(known)}"
     else:
         hint = "search or list the pages to find its title"
-    raise Rejected("not_found", f"there is no page {reference[:SHOWN]!r}; {hint}")
+    raise Rejected("not_found", f"there is no page {reference[:MAX_QUOTED_CHARS]!r}; {hint}")
 
 
 def _with_title(tables: Tables, known: list[str], title: str) -> list[str]:
@@ -175,7 +175,8 @@ def require_current(tables: Tables, reference: str) -> Page:
     if address is not None and address != (page.space, page.canonical):
         raise Rejected(
             "renamed",
-            f"{reference[:SHOWN]!r} is now {page.address}; use that title or the id {page.id}",
+            f"{reference[:MAX_QUOTED_CHARS]!r} is now {page.address}; "
+            f"use that title or the id {page.id}",
             id=page.id,
         )
     return page

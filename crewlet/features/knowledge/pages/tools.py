@@ -33,7 +33,7 @@ from crewlet.storage.statelog.domain import Rejected
 PIECE_BYTES: Final = 24_000
 """The text in one answer of `page_get`. It leaves room for the page's lists within 64 KiB."""
 
-LISTED: Final = 50
+MAX_LISTED_ROWS: Final = 50
 
 
 def _about(text: str) -> Meta:
@@ -94,7 +94,7 @@ async def _get(access: LogAccess, args: PageGet) -> Answer[Any]:
         diff = DiffPage(page=page, old=args.diff_from, new=version)
         return await access.read(questions.DIFF, diff)
     if args.history:
-        revisions = ListRevisions(page=page, before=version and version + 1, limit=LISTED)
+        revisions = ListRevisions(page=page, before=version and version + 1, limit=MAX_LISTED_ROWS)
         return await access.read(questions.REVISIONS, revisions)
     piece = GetPage(
         page=page, version=version, offset=args.offset, max_bytes=PIECE_BYTES, authors=args.authors
@@ -114,7 +114,7 @@ async def _search(access: LogAccess, args: PageQuery) -> Answer[Any]:
 
 async def _list(access: LogAccess, args: PageList) -> Answer[Any]:
     fields = {name: getattr(args, name) for name in args.__struct_fields__}
-    return await operations.list_pages(access, ListPages(**fields, limit=LISTED))
+    return await operations.list_pages(access, ListPages(**fields, limit=MAX_LISTED_ROWS))
 
 
 async def _write(access: LogAccess, args: PageWrite) -> Written:

@@ -16,7 +16,7 @@ from crewlet.turns.contract.turn import TurnEvent
 
 MAX_PAGES: Final = 3
 MAX_SUBJECTS: Final = 3
-CANDIDATES: Final = 8
+HITS_PER_QUERY: Final = 8
 """The hits of one query. More than are shown, as skills and unreviewed pages are left out."""
 
 _ITEM_KEY: Final = re.compile(r"^[A-Z][A-Z0-9]+-\d+: ")
@@ -58,7 +58,7 @@ class Search:
     async def _add(self, query: str, ranking: Ranking) -> None:
         if not query.strip():
             return
-        args = SearchPages(query=query[:MAX_QUERY_CHARS], limit=CANDIDATES, ranking=ranking)
+        args = SearchPages(query=query[:MAX_QUERY_CHARS], limit=HITS_PER_QUERY, ranking=ranking)
         answer = await self._service.read(questions.SEARCH, args, surface="seat")
         for hit in answer.value.hits:
             is_skill = hit.page.partition("/")[0] == self._skill_space

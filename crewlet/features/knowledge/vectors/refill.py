@@ -18,7 +18,7 @@ from crewlet.storage.statelog.derived import DerivedCopy, DerivedLog
 from crewlet.storage.statelog.search.index import digest_of
 from crewlet.storage.statelog.search.indexer import Indexer
 
-BATCH: Final = 16
+TEXTS_PER_REQUEST: Final = 16
 """The most texts in one request to the model."""
 
 PASS_DOCUMENTS: Final = 200
@@ -80,7 +80,7 @@ class Refill:
                 batch.append(_Document(id, digest, chunks(*row[1:])))
             if not may_work():
                 return True
-            if sum(len(one.chunks) for one in batch) >= BATCH:
+            if sum(len(one.chunks) for one in batch) >= TEXTS_PER_REQUEST:
                 await self._store(domain, batch)
                 batch = []
         await self._store(domain, batch)
@@ -97,8 +97,8 @@ class Refill:
         if len(self._unstored) > MAX_UNSTORED:
             self._unstored = {}
         new = [one for one in texts.items() if one[0] not in known and one[0] not in self._unstored]
-        for start in range(0, len(new), BATCH):
-            await self._embed(dict(new[start : start + BATCH]))
+        for start in range(0, len(new), TEXTS_PER_REQUEST):
+            await self._embed(dict(new[start : start + TEXTS_PER_REQUEST]))
         known |= {digest: self._unstored[digest] for digest in texts.keys() - known.keys()}
         if len({len(one.numbers) for one in known.values() if one}) > 1:
             self._unstored = {}

@@ -24,7 +24,7 @@ from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.domains.verbs import refused
 from crewlet.framework.feature import Host
-from crewlet.framework.operation import ACT, SEAT_ACT, SHOWN, Done, Rows, Verbs, agent_of
+from crewlet.framework.operation import ACT, MAX_QUOTED_CHARS, SEAT_ACT, Done, Rows, Verbs, agent_of
 from crewlet.storage.statelog.refusals import LogRefusal
 from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.request import Request
@@ -136,7 +136,7 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     is_stop = verdict.answer != "yes" and work is not None and work.merges and work.is_unmerged
     is_on_forge = work is not None and work.merges and work.state == "submitted"
     if work is None or not (work.mergeable or work.approved or is_stop or is_on_forge):
-        what = f"{args.commit[:7]!r} of {args.of[:SHOWN]!r}"
+        what = f"{args.commit[:7]!r} of {args.of[:MAX_QUOTED_CHARS]!r}"
         raise Refused("not_so", f"{what} is not ready to be merged; see `crewlet work show`")
     controllers = host.find(LandingControllers)
     if controllers is None or (controller := controllers.latest(args.handle)) is None:
@@ -213,7 +213,7 @@ async def parts_diff(host: Host, args: PartsOf, caller: Caller) -> Rows:
     except LogRefusal as error:
         raise refused(error) from None
     except (GitFailed, SeatBlocked, OSError) as error:
-        why = f"the diff of {args.key[:SHOWN]!r} cannot be read ({error})"
+        why = f"the diff of {args.key[:MAX_QUOTED_CHARS]!r} cannot be read ({error})"
         raise Refused("not_so", why) from None
 
 
@@ -229,7 +229,9 @@ async def _span(host: Host, args: DiffOf) -> tuple[str, str, str]:
         for work in await _work_on(host, args.of, asked=is_asked):
             if work.seat == args.handle and work.files:
                 return work.start, work.head, ""
-    raise Refused("not_found", f"{args.handle} has pushed no change for {args.of[:SHOWN]!r}")
+    raise Refused(
+        "not_found", f"{args.handle} has pushed no change for {args.of[:MAX_QUOTED_CHARS]!r}"
+    )
 
 
 async def _work_on(host: Host, key: str, *, asked: bool = False) -> list[Work]:
@@ -250,7 +252,7 @@ async def _work_on(host: Host, key: str, *, asked: bool = False) -> list[Work]:
     except LogRefusal as error:
         raise refused(error) from None
     if item is None:
-        raise Refused("not_found", f"there is no item {key[:SHOWN]!r}")
+        raise Refused("not_found", f"there is no item {key[:MAX_QUOTED_CHARS]!r}")
     return [_with_undo(work, item) for work in await (help_on if asked else work_of)(host, item)]
 
 

@@ -26,7 +26,7 @@ from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.queries import OneItem
 from crewlet.features.work.tracker.reads.undoing import MAX_PARTS, UNDOABLE, Undoable
 from crewlet.framework.feature import Host
-from crewlet.framework.operation import SHOWN
+from crewlet.framework.operation import MAX_QUOTED_CHARS
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.turns.contract.branch import listed
 
@@ -82,7 +82,7 @@ async def wanted_for(host: Host, key: str) -> UndoRequest:
     try:
         work = await ReadCache(host, exact=True).read(UNDOABLE, OneItem(key=key))
     except Rejected, ValueError:
-        raise Refused("not_found", f"there is no item {key[:SHOWN]!r}") from None
+        raise Refused("not_found", f"there is no item {key[:MAX_QUOTED_CHARS]!r}") from None
     key = work.items[0].key
     found = await merges_of(host, [Item(one.key, one.id) for one in work.items])
     merges = [x for x in found if all(x.commit not in one.undone for one in work.items)]

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from actors.admin import Caller, Refused
 from crewlet.features.maintenance.retention.keepers import NodeRetention
 from crewlet.framework.domains.verbs import refused
-from crewlet.framework.operation import ACT, SHOWN, Done, Nothing, Rows, Verbs, the_node
+from crewlet.framework.operation import ACT, MAX_QUOTED_CHARS, Done, Nothing, Rows, Verbs, the_node
 from crewlet.storage.statelog import writes
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.derived import MAX_RECORD_BYTES
@@ -251,7 +251,9 @@ class RetentionVerbs:
             known |= keeper.replica.checkpoint.evicted
         if node not in known:
             names = ", ".join(sorted(known))
-            raise Refused("no_node", f"no node {node[:SHOWN]!r} has a copy; there are: {names}")
+            raise Refused(
+                "no_node", f"no node {node[:MAX_QUOTED_CHARS]!r} has a copy; there are: {names}"
+            )
         return keepers
 
     @VERBS.add("retention.plan", OfLog, counts_as="harmless")
@@ -316,7 +318,9 @@ class RetentionVerbs:
                 return domain
         names = ", ".join(domain.name for domain in self._domains())
         raise Refused(
-            "unknown_log", f"there is no log {name[:SHOWN]!r}; there are: {names}", EXIT_USAGE
+            "unknown_log",
+            f"there is no log {name[:MAX_QUOTED_CHARS]!r}; there are: {names}",
+            EXIT_USAGE,
         )
 
     def _keeper(self, name: str) -> LogKeeper:

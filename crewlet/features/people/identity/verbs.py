@@ -18,7 +18,7 @@ from crewlet.features.people.identity.arguments import (
     PeoplePage,
 )
 from crewlet.framework.domains.parts import DomainParts, LogAccess, Run, read_verb
-from crewlet.framework.operation import KNOWN, SHOWN, Nothing, Operation
+from crewlet.framework.operation import MAX_LISTED_SEATS, MAX_QUOTED_CHARS, Nothing, Operation
 from crewlet.framework.people import Person, Role, is_admin
 from crewlet.storage.statelog.answers import Answer, Written
 from crewlet.storage.statelog.domain import Command, Question, Rejected
@@ -68,9 +68,9 @@ def _check_seat(access: LogAccess, handle: object) -> None:
     """Raise Rejected if `handle` is given and is not a human seat of the company."""
     humans = [seat.handle for seat in access.company.seats if not seat.is_agent]
     if isinstance(handle, str) and handle and handle not in humans:
-        known = ", ".join(humans[:KNOWN]) or "none; add a role with `kind: human`"
-        why = f"{handle[:SHOWN]!r} is not a human seat; there are: {known}"
-        raise Rejected("unknown_seat", why, seats=humans[:KNOWN])
+        known = ", ".join(humans[:MAX_LISTED_SEATS]) or "none; add a role with `kind: human`"
+        why = f"{handle[:MAX_QUOTED_CHARS]!r} is not a human seat; there are: {known}"
+        raise Rejected("unknown_seat", why, seats=humans[:MAX_LISTED_SEATS])
 
 
 def _read(about: str, path: str, question: Question[Any, Any], role: Role) -> Operation[Run]:

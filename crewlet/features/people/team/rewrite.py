@@ -21,7 +21,7 @@ from crewlet.company.problems import FileRefused
 from crewlet.features.people.team import writing
 from crewlet.features.people.team.spans import Data, Span, data_of, line_end, line_start, spans_of
 
-WIDTH: Final = 100
+MAX_LINE_CHARS: Final = 100
 
 _BREAK: Final = re.compile(r"\r\n|\r|\n")
 _DASH: Final = re.compile(r"(?:\s|#[^\r\n]*|&\S+)*+-")
@@ -159,7 +159,7 @@ class _Editor:
         """Replace a string, keeping its quotes or its block style where that is possible."""
         as_block = self._blocks and writing.fits_block(wanted)
         lines = wanted.split("\n")
-        indent = column + writing.STEP
+        indent = column + writing.INDENT_SPACES
         header = _HEADER.match(self._text, span.start) if span.style in ("|", ">") else None
         if header is None:
             if as_block and len(lines) > 1:
@@ -174,7 +174,7 @@ class _Editor:
             indent = len(old_indent[1])
         # A folded block (`>`) stays one only if the words are separated by single spaces.
         if indicator[0] == ">" and wanted.split() == wanted.split(" "):
-            wrap = textwrap.TextWrapper(max(WIDTH - indent, 1), break_long_words=False)
+            wrap = textwrap.TextWrapper(max(MAX_LINE_CHARS - indent, 1), break_long_words=False)
             wrap.break_on_hyphens = False
             lines = wrap.wrap(wanted)
         else:

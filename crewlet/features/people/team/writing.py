@@ -11,9 +11,9 @@ from typing import Final
 from crewlet.company.scalars import NOTHING
 from crewlet.features.people.team.spans import Data
 
-STEP: Final = 2
+INDENT_SPACES: Final = 2
 """The spaces by which each level is indented."""
-SHORT: Final = 60
+MAX_INLINE_CHARS: Final = 60
 """The longest list or mapping of texts that is written on one line."""
 
 _PLAIN: Final = re.compile(r"\w(?:[^:#]|:(?=\S)|(?<=\S)#)*(?<!\s)")
@@ -77,10 +77,10 @@ def entry_lines(key: str, data: Data, *, blocks: bool) -> list[str]:
     """
     head = f"{inline(key)}:"
     if blocks and fits_block(data) and "\n" in data:
-        return [f"{head} |", *indented(data.split("\n"), STEP)]
+        return [f"{head} |", *indented(data.split("\n"), INDENT_SPACES)]
     if not isinstance(data, dict | list) or _is_short(data):
         return [f"{head} {inline(data)}".rstrip()]
-    return [head, *indented(list(_lines(data, blocks)), STEP)]
+    return [head, *indented(list(_lines(data, blocks)), INDENT_SPACES)]
 
 
 def item_lines(data: Data, *, blocks: bool) -> list[str]:
@@ -88,7 +88,7 @@ def item_lines(data: Data, *, blocks: bool) -> list[str]:
     if not (isinstance(data, dict) and data):
         return [f"- {inline(data)}".rstrip()]
     first, *rest = _lines(data, blocks)
-    return [f"- {first}", *indented(rest, STEP)]
+    return [f"- {first}", *indented(rest, INDENT_SPACES)]
 
 
 def _lines(data: dict[str, Data] | list[Data], blocks: bool) -> Iterator[str]:
@@ -102,4 +102,4 @@ def _lines(data: dict[str, Data] | list[Data], blocks: bool) -> Iterator[str]:
 
 def _is_short(data: dict[str, Data] | list[Data]) -> bool:
     values = data.values() if isinstance(data, dict) else data
-    return all(isinstance(one, str) for one in values) and len(inline(data)) <= SHORT
+    return all(isinstance(one, str) for one in values) and len(inline(data)) <= MAX_INLINE_CHARS

@@ -27,7 +27,7 @@ KNOWLEDGE_READ: Final = "knowledge_read"
 SKILL_USED: Final = "skill_used"
 SCHEDULE_FIRED: Final = "scheduled_task_fired"
 
-COUNTED: Final = (
+COUNTED_TYPES: Final = (
     types.AGENT_TURN_COMPLETED,
     types.AGENT_PHASE_COMPLETED,
     types.AUXILIARY_SPEND,

@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 
 from crewlet.broker.logs import LogEntry
-from crewlet.features.spending.usage.counting import COUNTED, SeatCount
+from crewlet.features.spending.usage.counting import COUNTED_TYPES, SeatCount
 from crewlet.features.spending.usage.days import Calendar
 from crewlet.features.spending.usage.records import KEEP_DAYS, PROGRESS, Entries, Progress, SeatDay
 from crewlet.storage.event_store.added import Cursor
@@ -145,7 +145,7 @@ class UsagePublisher:
                 counted.cursors[file] = await self._published_under_another_id(file)
             more = True
             while more:
-                page = await self._store.added(file, counted.cursors[file], COUNTED, span)
+                page = await self._store.added(file, counted.cursors[file], COUNTED_TYPES, span)
                 if page is None:
                     return False
                 for event in page.events:

@@ -17,7 +17,7 @@ from crewlet.company import Company
 from crewlet.features.supervision.report.results import CompanyReport, ReportArgs
 from crewlet.framework.domains.calls import author_of
 from crewlet.framework.feature import Host, Parts, Singleton
-from crewlet.framework.operation import KNOWN, SHOWN, Rows, Verbs
+from crewlet.framework.operation import MAX_LISTED_SEATS, MAX_QUOTED_CHARS, Rows, Verbs
 from crewlet.framework.retrying import BackgroundRetrier
 from crewlet.framework.todo import Todo
 from crewlet.turns.ending import Ending
@@ -93,8 +93,8 @@ async def report(host: Host, args: ReportArgs, caller: Caller) -> Rows:
     company = host.company()
     humans = [seat.handle for seat in company.seats if not seat.is_agent]
     if args.person and args.person not in humans:
-        known = ", ".join(humans[:KNOWN]) or "none"
-        why = f"{args.person[:SHOWN]!r} is no human seat; there are: {known}"
+        known = ", ".join(humans[:MAX_LISTED_SEATS]) or "none"
+        why = f"{args.person[:MAX_QUOTED_CHARS]!r} is no human seat; there are: {known}"
         raise Refused("bad_args", why, exit=2)
     now = host.clock.now()
     if args.since is not None and not 0 <= args.since.timestamp() <= now.timestamp():

@@ -23,11 +23,11 @@ from crewlet.features.work.schedule.scheduler import PUBLISH_TIMEOUT_S, Schedule
 from crewlet.features.work.schedule.skipped_times import with_skipped_times
 from crewlet.features.work.schedule.state import EntryState, ScheduleState, ScheduleStateStore
 from crewlet.framework.feature import Host, Parts, Singleton
-from crewlet.framework.operation import ACT, SHOWN, Done, Nothing, Rows, Verbs
+from crewlet.framework.operation import ACT, MAX_QUOTED_CHARS, Done, Nothing, Rows, Verbs
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import TurnHooks
 
-LISTED: Final = 3
+MAX_LISTED_COMMANDS: Final = 3
 """Maximum number of commands that a note lists."""
 
 
@@ -139,13 +139,13 @@ def _named(entries: Sequence[Schedule], args: RunNow) -> Schedule:
     named = [one for one in entries if one.name == args.name]
     found = [one for one in named if args.scope in ("", one.scope, f"{one.scope_type} {one.scope}")]
     if len(found) > 1:
-        scopes = ", ".join(f"{one.scope_type} {one.scope}" for one in found[:LISTED])
+        scopes = ", ".join(f"{one.scope_type} {one.scope}" for one in found[:MAX_LISTED_COMMANDS])
         why = f"{len(found)} schedules have this name; give a scope, such as {scopes}"
         raise Refused("bad_args", why, exit=2)
     if not found:
-        where = f" in {args.scope[:SHOWN]!r}" if args.scope else ""
-        why = f"there is no schedule {args.name[:SHOWN]!r}{where}; `crewlet schedule ls` shows all"
-        raise Refused("not_found", why)
+        where = f" in {args.scope[:MAX_QUOTED_CHARS]!r}" if args.scope else ""
+        why = f"there is no schedule {args.name[:MAX_QUOTED_CHARS]!r}{where}"
+        raise Refused("not_found", f"{why}; `crewlet schedule ls` shows all")
     return found[0]
 
 
@@ -174,6 +174,12 @@ def _note(without: Sequence[str]) -> str:
     """Name the seats whose tasks were lost because they had no inbox, and the fix."""
     if not without:
         return ""
-    commands = " and ".join(f"`crewlet seat attach {handle}`" for handle in without[:LISTED])
-    more = f", and so on for {len(without) - LISTED} more" if len(without) > LISTED else ""
+    commands = " and ".join(
+        f"`crewlet seat attach {handle}`" for handle in without[:MAX_LISTED_COMMANDS]
+    )
+    more = (
+        f", and so on for {len(without) - MAX_LISTED_COMMANDS} more"
+        if len(without) > MAX_LISTED_COMMANDS
+        else ""
+    )
     return f"no mailbox: {', '.join(without)}; {commands} creates one{more}, before the next fire"

@@ -14,7 +14,7 @@ from crewlet.features.work.tracker.results import Detail, Entry
 from crewlet.storage.statelog.service import StateLogService
 
 MAX_CHARS: Final = 16_000
-PAGE: Final = 20
+CHANGES_PER_READ: Final = 20
 """The changes in one read of the history. Each may have two whole descriptions."""
 
 
@@ -42,10 +42,10 @@ def _replaced(item: Detail, edits: Sequence[Entry]) -> Iterator[str]:
 
 async def _edits(logs: StateLogService, key: str) -> list[Entry]:
     edits: list[Entry] = []
-    query = ItemHistory(key=key, limit=PAGE, whole=True)
+    query = ItemHistory(key=key, limit=CHANGES_PER_READ, whole=True)
     while True:
         page = (await logs.read(HISTORY, query, surface="rest")).value
         edits += (one for one in page.changes if one.field in ("title", "body"))
         if not page.more:
             return edits
-        query = ItemHistory(key=key, since=page.next or "", limit=PAGE, whole=True)
+        query = ItemHistory(key=key, since=page.next or "", limit=CHANGES_PER_READ, whole=True)

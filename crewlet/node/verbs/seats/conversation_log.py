@@ -9,8 +9,8 @@ from actors.admin import Caller, Refused
 from crewlet.agents.conversation.transcripts.listing import logs_page, turns_page
 from crewlet.agents.conversation.transcripts.service import logs_of
 from crewlet.framework.operation import (
-    KNOWN,
-    SHOWN,
+    MAX_LISTED_SEATS,
+    MAX_QUOTED_CHARS,
     Rows,
     Verbs,
 )
@@ -58,7 +58,9 @@ async def _lines(node: NodeParts, args: ReadLog) -> tuple[Sequence[Struct], str]
     before = int(args.cursor.lstrip("r") or 0)
     rows, older = await turns_page(logs, handle, args.conversation, args.limit, before)
     if not rows and not before:
-        known = ", ".join(row.conversation for row in (await logs_page(logs, handle, KNOWN))[0])
-        missing = f"{handle} has no log of {args.conversation[:SHOWN]!r}"
+        known = ", ".join(
+            row.conversation for row in (await logs_page(logs, handle, MAX_LISTED_SEATS))[0]
+        )
+        missing = f"{handle} has no log of {args.conversation[:MAX_QUOTED_CHARS]!r}"
         raise Refused("unknown_conversation", f"{missing}; its logs: {known or 'none'}")
     return list(lines_of(rows)), str(older or "")

@@ -22,7 +22,7 @@ from crewlet.company.problems import nearest
 from crewlet.company.sections.tools import ToolServerSpec
 from crewlet.events import Trace
 from crewlet.framework.operation import (
-    SHOWN,
+    MAX_QUOTED_CHARS,
     Rows,
     Verbs,
     the_handle,
@@ -253,7 +253,7 @@ def _server_with_login(node: NodeParts, args: OneServer) -> ToolServerSpec:
     """Return the seat's server of that name. Raises Refused unless it has an OAuth login."""
     servers = {spec.name: spec for spec in agent_seat(node, args.handle).tools}
     if (spec := servers.get(args.server)) is None:
-        why = f"{args.handle} has no tool server {args.server[:SHOWN]!r}"
+        why = f"{args.handle} has no tool server {args.server[:MAX_QUOTED_CHARS]!r}"
         raise Refused("unknown_server", why + nearest(args.server, list(servers)))
     if spec.address.oauth is None or spec.address.oauth.grant != "login":
         why = f"{spec.name} has no login; that needs a `url` and `oauth: {{grant: login}}`"
@@ -295,8 +295,8 @@ async def _find(node: NodeParts, handle: str, name: str) -> OfferedTool:
     known = [*offered, *await _builtin_tools(node, handle)]
     raise Refused(
         "unknown_tool",
-        f"{handle} is offered no tool {name[:SHOWN]!r} (`crewlet tools ls {handle} --all` "
-        f"lists what its servers have){nearest(name, known)}",
+        f"{handle} is offered no tool {name[:MAX_QUOTED_CHARS]!r} "
+        f"(`crewlet tools ls {handle} --all` lists what its servers have){nearest(name, known)}",
     )
 
 

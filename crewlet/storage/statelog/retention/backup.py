@@ -132,7 +132,9 @@ async def copy_of(keeper: LogKeeper, folder: Path) -> tuple[BackedUpLog, str]:
 
 
 def days_in(data: Path) -> list[Path]:
-    return sorted((data / copies.FOLDER).glob("[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9].db"))
+    return sorted(
+        (data / copies.RECORD_FOLDER).glob("[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9].db")
+    )
 
 
 def copy_of_day(source: Path, folder: Path) -> BackedUpDay:

@@ -11,7 +11,7 @@ from typing import IO, Final
 
 from actors.syscalls import flush_to_disk
 
-CHUNK: Final = 1024 * 1024
+READ_BYTES: Final = 1024 * 1024
 
 
 class SnapshotFolder:
@@ -60,7 +60,7 @@ def sha256(path: Path) -> str:
 def read_chunk(path: Path, offset: int) -> bytes:
     with path.open("rb") as file:
         file.seek(offset)
-        return file.read(CHUNK)
+        return file.read(READ_BYTES)
 
 
 def sync(path: Path) -> None:
@@ -76,7 +76,7 @@ def copy(source: Path, target: Path, progress: Callable[[int], None]) -> str:
     """Copy to a new file and return the SHA-256. `progress` gets the size of each chunk."""
     digest = hashlib.sha256()
     with source.open("rb") as reading, create_private(target) as writing:
-        while chunk := reading.read(CHUNK):
+        while chunk := reading.read(READ_BYTES):
             writing.write(chunk)
             digest.update(chunk)
             progress(len(chunk))

@@ -27,7 +27,7 @@ from crewlet.storage.statelog.corpus import Corpus, Match, SearchHits
 from crewlet.storage.statelog.domain import Rejected, Row, Tables
 from crewlet.storage.statelog.search.by_words import SPELLED, STEMS, by_words
 from crewlet.storage.statelog.search.meaning import (
-    DEPTH,
+    HITS_PER_RANKING,
     IndexedDocument,
     Scope,
     Similarities,
@@ -163,7 +163,7 @@ class SearchIndex:
             hits = by_words(db, text, scope, limit).items()
             matches = [Match(id, "all" if hit.has_all else "some") for id, hit in hits]
             return SearchHits(matches=tuple(matches[:limit]))
-        words = by_words(db, text, scope, max(limit, DEPTH), limit_each=True)
+        words = by_words(db, text, scope, max(limit, HITS_PER_RANKING), limit_each=True)
         documents = self._cached_documents(db)
         quotes = any(term.quoted for term in wanted)
         matches = hybrid(words, similar, documents, scope, needs_words=quotes)

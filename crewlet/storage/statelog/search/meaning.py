@@ -5,7 +5,7 @@ from typing import Final, NamedTuple, Protocol
 
 from crewlet.storage.statelog.corpus import Match, Matched
 
-DEPTH: Final = 100
+HITS_PER_RANKING: Final = 100
 """How many documents the ranking by words, and the one by meaning, each contribute."""
 
 WORDS_WEIGHT: Final = 0.4
@@ -87,7 +87,7 @@ def hybrid(
     for id in similar.best_first():
         if (near := current(id)) is not None:
             nearest.append((id, near.similarity))
-            if near.similarity < similar.floor or len(nearest) == DEPTH:
+            if near.similarity < similar.floor or len(nearest) == HITS_PER_RANKING:
                 break
     top = max([1e-9, *(value for _, value in nearest)])
     best_bm25 = max([1e-9, *(one.bm25 for one in words.values())])

@@ -10,10 +10,10 @@ from msgspec import Struct
 
 from crewlet.storage.statelog.search.text import MAX_QUERY_CHARS, fold, pieces, symbol_names, terms
 
-WIDTH: Final = 240
+SNIPPET_CHARS: Final = 240
 """The characters of a snippet."""
 
-LEAD: Final = 60
+MAX_CHARS_BEFORE_MATCH: Final = 60
 """The most characters that are shown before the first matching word."""
 
 MAX_OCCURRENCES: Final = 200
@@ -34,7 +34,7 @@ def snippet(body: str, query: str) -> Snippet:
     """Return the passage with the most words of the query, or the beginning of the text."""
     folded = fold(body)
     at = _unfolded(body, folded, _best_offset(folded, query))
-    start = max(at - LEAD, body.rfind("\n", 0, at) + 1)
+    start = max(at - MAX_CHARS_BEFORE_MATCH, body.rfind("\n", 0, at) + 1)
     if start and not body[start - 1].isspace():
         start = body.find(" ", start, at) + 1 or start
     return snippet_at(body, start)
@@ -43,7 +43,7 @@ def snippet(body: str, query: str) -> Snippet:
 def snippet_at(body: str, start: int) -> Snippet:
     """Return the passage from `start`, with `...` where it cuts the text."""
     start = min(start, len(body))
-    end = start + WIDTH
+    end = start + SNIPPET_CHARS
     if end < len(body) and (space := body.rfind(" ", end - 20, end)) > 0:
         end = space
     before = "..." if start and body[start - 1] != "\n" else ""
@@ -67,7 +67,7 @@ def _best_offset(folded: str, query: str) -> int:
     best = 0
     best_score = 0.0
     for index, (at, _) in enumerate(hits):
-        end = bisect_right(hits, (at + WIDTH - LEAD, ""))
+        end = bisect_right(hits, (at + SNIPPET_CHARS - MAX_CHARS_BEFORE_MATCH, ""))
         score = sum(1 + 1 / counts[word] for word in sorted({w for _, w in hits[index:end]}))
         if score > best_score:
             best = at

@@ -68,7 +68,7 @@ def test_a_migration_that_is_cut_off_ends_with_the_rows_of_a_new_copy(monkeypatc
             assert (got.body, got) == (text, whole.get(page, version=version, authors=True))
     assert old.tester.digest() == new.tester.digest()
     assert 1 < new.tester.tables.one("SELECT count(*) FROM body")[0] < 30
-    assert new.tester.db.pragma("user_version") == versions.FORMAT <= schema.NEWEST
+    assert new.tester.db.pragma("user_version") == versions.FORMAT <= schema.MAX_USER_VERSION
     new.change(page, trashed=True)
     new.write(commands.PURGE, page=page)
     assert not new.tester.tables.all("SELECT 1 FROM body UNION SELECT 1 FROM body_delta")

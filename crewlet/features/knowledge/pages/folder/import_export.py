@@ -29,7 +29,7 @@ from crewlet.storage.statelog.position import Position
 
 type Json = dict[str, Any]
 
-BATCH: Final = 500
+PAGES_PER_CALL: Final = 500
 LINKS_IN_NOTE: Final = 5
 
 
@@ -86,7 +86,7 @@ def _list(client: Client, space: str, *, trashed: bool) -> list[Json]:
     found: list[Json] = []
     after: str | None = ""
     while after is not None:
-        args = {"space": space, "trashed": trashed, "after": after, "limit": BATCH}
+        args = {"space": space, "trashed": trashed, "after": after, "limit": PAGES_PER_CALL}
         reply = client.read("page.ls", args)
         if not reply["complete"]:
             raise FolderRefused(

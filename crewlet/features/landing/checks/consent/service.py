@@ -24,7 +24,7 @@ from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.work.tracker.lookup import read_item, read_surroundings
 from crewlet.framework.consent import Consents
 from crewlet.framework.feature import Host
-from crewlet.framework.operation import SHOWN
+from crewlet.framework.operation import MAX_QUOTED_CHARS
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import log_of_event
 from crewlet.turns.contract.turn import Turn
@@ -139,7 +139,7 @@ class ConsentService(Consents):
     async def existing_item(self, key: str) -> Detail:
         """Read the item, whatever its state. Raises Refused if there is none, and LogRefusal."""
         if (item := await read_item(self._host.state_logs, key)) is None:
-            raise Refused("not_found", f"there is no item {key[:SHOWN]!r}")
+            raise Refused("not_found", f"there is no item {key[:MAX_QUOTED_CHARS]!r}")
         return item
 
     async def why_it_covers_nothing(self, giver: Giver, handle: str, item: Detail | None) -> str:

@@ -20,7 +20,7 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
-from crewlet.framework.operation import SHOWN
+from crewlet.framework.operation import MAX_QUOTED_CHARS
 from crewlet.turns.runs.publication import MAX_FILES
 
 MAX_PARTS: Final = 200
@@ -78,7 +78,7 @@ async def _landings(host: Host, key: str) -> tuple[dict[str, list[Landing]], boo
             break
         name = unread.popleft()
         if (item := await read_item(host.state_logs, name, stale=True)) is None:
-            raise Refused("not_found", f"there is no item {name[:SHOWN]!r}")
+            raise Refused("not_found", f"there is no item {name[:MAX_QUOTED_CHARS]!r}")
         unread += (part.key for part in item.children)
         has_more = has_more or item.child_count > len(item.children)
         found = await LandingStore(host.store).of_item(item.id)

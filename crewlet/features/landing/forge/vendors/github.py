@@ -15,7 +15,7 @@ from crewlet.features.landing.forge.vendors.client import Forge, if_allowed
 from crewlet.features.landing.forge.vendors.facts import Protection
 from crewlet.features.landing.polling.deliveries import seconds
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.lists import PAGE
+from crewlet.features.outbound.lists import ENTRIES_PER_PAGE
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
@@ -170,14 +170,14 @@ class GitHub(Forge):
         checks = await self._optional("checks", read)
         found += _results_of_apps(one for one in checks if _app(one) not in _SERVICE_APPS)
         newest = partial(self._first_page, "/actions/runs", "workflow_runs", head_sha=commit)
-        if len(listed := await newest()) == PAGE:
+        if len(listed := await newest()) == ENTRIES_PER_PAGE:
             listed += await newest(event="push")
         for runs in _by_workflow(filter(results.may_test_base, listed)):
             found += await self._results_of(runs[:1])
         return found
 
     async def _first_page(self, path: str, key: str, **query: str) -> list[Payload]:
-        answer = await self._get(path, **query, per_page=PAGE)
+        answer = await self._get(path, **query, per_page=ENTRIES_PER_PAGE)
         return [fields.obj(one) for one in fields.items(answer, key)]
 
     async def _results_of(self, runs: Sequence[Payload]) -> list[Job]:

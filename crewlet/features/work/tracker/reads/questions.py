@@ -60,7 +60,7 @@ from crewlet.storage.statelog.domain import Question, Row, Tables, Value
 MAX_CHILDREN: Final = 100
 MAX_TURNS: Final = 100
 MAX_LATEST_CHANGES: Final = 20
-EXCERPT: Final = 200
+EXCERPT_CHARS: Final = 200
 """The characters of an old or new body that a history shows."""
 
 _ENTRIES: Final = "SELECT position, at_us, key, author, field, old, new, turn FROM history"
@@ -197,7 +197,10 @@ def _page(
 def _entry(row: Row, whole: bool) -> Entry:
     position, at_us, key, by, name, old, new, turn = row
     if name == "body" and not whole:
-        old, new = (text if len(text) <= EXCERPT else f"{text[:EXCERPT]}…" for text in (old, new))
+        old, new = (
+            text if len(text) <= EXCERPT_CHARS else f"{text[:EXCERPT_CHARS]}…"
+            for text in (old, new)
+        )
     return Entry(
         position=position_text(position),
         at=time_text(at_us),
