@@ -193,12 +193,22 @@ def _starts_processes(handler: HandlerSpec | None, spec: WorkspaceSpec) -> bool:
 
 
 async def _model(spec: ModelSpec, offline: bool) -> Finding:
-    """Test a model, and add a warning if its price is doubtful."""
+    """Test a model, and add a warning if its price or its region is doubtful."""
     finding = await _probe_model(spec, offline)
-    if finding.state == "failed" or (doubt := await doubt_about_price(spec)) is None:
+    if finding.state == "failed":
         return finding
-    fix = "; ".join(filter(None, (finding.fix, doubt[1])))
-    return Finding("warning", finding.check, f"{finding.detail}; {doubt[0]}", fix)
+    for doubt, remedy in filter(None, (await doubt_about_price(spec), _doubt_about_region(spec))):
+        fix = "; ".join(filter(None, (finding.fix, remedy)))
+        finding = Finding("warning", finding.check, f"{finding.detail}; {doubt}", fix)
+    return finding
+
+
+def _doubt_about_region(spec: ModelSpec) -> tuple[str, str] | None:
+    """Return a text and a fix if Vertex AI may choose where a Claude's requests are processed."""
+    if spec.provider != "vertexaianthropic" or os.environ.get("GOOGLE_CLOUD_LOCATION"):
+        return None
+    fix = "set GOOGLE_CLOUD_LOCATION to the region where they must stay, or to `global`"
+    return "its requests may be processed in any region", fix
 
 
 async def _probe_model(spec: ModelSpec, offline: bool) -> Finding:

@@ -13,6 +13,7 @@ from crewlet.company.load import read_company
 from crewlet.company.model_names import CURRENT, VERSION_IF_UNSTATED, family_of
 from crewlet.company.problems import Report
 from crewlet.company.templates import TEMPLATES, Team
+from crewlet.node.doctor.findings import findings
 from crewlet.node.doctor.prices import doubt_about_price, guessed_prices
 from tests.agents.models.rig import HELLO, KEY, company_of, running
 from tests.agents.models.test_vendor_rules import spec_of
@@ -171,3 +172,20 @@ def test_a_round_that_a_handler_reports_counts_against_a_budget_in_usd(budget, u
             return float(await rig.node.request("dev", "go"))
 
     assert run_virtual(main) == pytest.approx(usd)
+
+
+@pytest.mark.certifies(4351)
+@pytest.mark.parametrize(("region", "warns"), [("", True), ("global", False), ("eu", False)])
+def test_doctor_warns_of_a_claude_at_vertex_without_a_region(region, warns, tmp_path, monkeypatch):
+    monkeypatch.setenv("GOOGLE_CLOUD_LOCATION", region)
+    model = f"{{provider: vertexaianthropic, model: {CURRENT['anthropic']}}}"
+    (file := tmp_path / "company.yaml").write_text(
+        f"name: T\nroles: [{{name: dev}}]\nmodels: {{m: {model}}}\n"
+        "handler: {agent: {models: [m]}}\n"
+    )
+
+    async def main():
+        return [one async for one in findings(file, offline=True) if one.check == "model m"]
+
+    (finding,) = asyncio.run(main())
+    assert (finding.state == "warning" and "GOOGLE_CLOUD_LOCATION" in finding.fix) == warns
