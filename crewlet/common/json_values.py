@@ -61,7 +61,8 @@ def as_json(value: object, shape: Any = OWN_TYPES) -> bytes:
     else:
         if not loss:
             return data
-        problem = Changed(f"a value that would not come back equal from JSON: {loss}")
+        cause = f"a value that would not come back equal from JSON: {loss}"
+        problem = Changed(f"{cause} (use plain data instead, such as a dict)")
     raise problem  # outside `except`, so that the first error, which may quote the value, is gone
 
 

@@ -190,6 +190,7 @@ def test_a_text_or_answer_that_would_change_is_refused(value, why):
     assert isinstance(outcome, Unusable)
     for text in (str(caught.value), outcome.reason):
         assert why in text and "hunter2" not in text
+        assert "such as a dict" in text
 
 
 @pytest.mark.parametrize(

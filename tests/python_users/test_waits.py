@@ -167,7 +167,9 @@ def test_an_answer_that_a_crash_changes_is_found_without_an_invariant(text):
         "seeds": range(5),
         "shrinking": False,
     }
-    with pytest.raises(Promise, match=r"same result .* answer 'found \[\]', and without faults"):
+    with pytest.raises(
+        Promise, match=r"same result .* answer 'found \[\]', and without faults.*compare"
+    ):
         simulate(**given)
     report = simulate(**given | {"seeds": [0]}, compare=False)
     assert "whether faults change the answers" in report.unchecked

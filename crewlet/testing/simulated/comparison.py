@@ -80,7 +80,8 @@ class Reference:
                 if (actual := getattr(ending, part)) != (without_faults := getattr(expected, part)):
                     yield (
                         f"{ending.id} of {seat} has the {part} {_SHORT.repr(actual)}, "
-                        f"and without faults {_SHORT.repr(without_faults)}"
+                        f"and without faults {_SHORT.repr(without_faults)}; "
+                        "if that is intended, pass `compare=False` or `--no-compare`"
                     )
                     break
 
