@@ -2,13 +2,17 @@
 
 import pytest
 
+from crewlet.features.landing.checks.machine.ci_problems import (
+    problems_of,
+    waiver_covers,
+    waiver_of,
+)
 from crewlet.features.landing.checks.machine.pull import Job
-from crewlet.features.landing.checks.machine.troubles import covers, troubles_of, waiver_of
 
 
 def troubles(text):
     pairs = (one.split(":") for one in text.split())
-    return list(troubles_of([Job(name=name, state=state) for name, state in pairs], "main"))
+    return list(problems_of([Job(name=name, state=state) for name, state in pairs], "main"))
 
 
 @pytest.mark.parametrize(
@@ -30,11 +34,11 @@ def troubles(text):
     ],
 )
 def test_a_waiver_covers_only_what_it_names(waived, now, is_covered):
-    assert covers(waiver_of(troubles(waived)), troubles(now)) is is_covered
+    assert waiver_covers(waiver_of(troubles(waived)), troubles(now)) is is_covered
 
 
 @pytest.mark.parametrize(("count", "is_covered"), [(50, False), (51, True)])
 def test_a_waiver_of_too_many_jobs_covers_their_kind_alone(count, is_covered):
     waiver = waiver_of(troubles(" ".join(f"{n}:cancelled" for n in range(count))))
-    assert covers(waiver, troubles("other:cancelled")) is is_covered
-    assert not covers(waiver, troubles("other:red"))
+    assert waiver_covers(waiver, troubles("other:cancelled")) is is_covered
+    assert not waiver_covers(waiver, troubles("other:red"))

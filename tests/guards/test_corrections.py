@@ -27,7 +27,8 @@ def test_no_work_is_merged_over_a_persons_correction_to_another_seat(by, text, a
         row = await offer(team)
         await team.comment(text, by=by, wait_s=0, **ask)
         assert (
-            bool(await HoldFinder(controller_of(team).host, "dev", exact=True).first(row)) == holds
+            bool(await HoldFinder(controller_of(team).host, "dev", exact=True).first_hold(row))
+            == holds
         )
 
     in_shop(test)

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from crewlet.features.supervision.report.troubles import MAX_NOTICE_BYTES, Trouble, due, remembered
+from crewlet.features.supervision.report.alerts import MAX_NOTICE_BYTES, Alert, due, remembered
 
 START = datetime(2027, 1, 1, tzinfo=UTC)
 
@@ -14,7 +14,7 @@ def at(minutes):
 
 
 def trouble(keys, since=0, text="held"):
-    return Trouble(code="held", keys=frozenset(keys), since=at(since), text=text)
+    return Alert(code="held", keys=frozenset(keys), since=at(since), text=text)
 
 
 @pytest.mark.parametrize(

@@ -11,11 +11,11 @@ from crewlet.agents.job import Job
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import SeatBlocked
 from crewlet.features.coding.tools import preparation
-from crewlet.features.landing.checks.git import trial
+from crewlet.features.landing.checks.git import runner
 from tests.guards.commands import ended
 from tests.guards.virtual import virtual
 
-TIPS = trial.Tips({"refs/heads/main": "m"}, "work", "main")
+TIPS = runner.Tips({"refs/heads/main": "m"}, "work", "main")
 TURN = Mock(timeout_s=600, deadline=None)
 
 
@@ -106,15 +106,15 @@ def check(agents, monkeypatch, tmp_path):
     """A trusted job first runs `setup` on the base, to fill the cache."""
     checkout = SimpleNamespace(path=tmp_path / "checkout")
     copy = AsyncMock(side_effect=lambda cache, to: (to / "package").mkdir(parents=True))
-    monkeypatch.setattr(trial, "copy_cache", copy)
-    monkeypatch.setattr(trial.CheckRunner, "listing", AsyncMock(return_value={}))
-    monkeypatch.setattr(trial.CheckRunner, "checkout", lambda *_: nullcontext(checkout))
+    monkeypatch.setattr(runner, "copy_cache", copy)
+    monkeypatch.setattr(runner.CheckRunner, "listing", AsyncMock(return_value={}))
+    monkeypatch.setattr(runner.CheckRunner, "checkout", lambda *_: nullcontext(checkout))
 
     async def run(*codes, is_trusted=False):
         shell = shell_with(*codes)
-        monkeypatch.setattr(trial.CheckRunner, "_shell", lambda *_: nullcontext(shell))
+        monkeypatch.setattr(runner.CheckRunner, "_shell", lambda *_: nullcontext(shell))
         job = Job(agents=agents, seat=TURN.seat, id="t", is_trusted=is_trusted)
-        trials = trial.CheckRunner(job, WorkspaceSpec(setup="npm ci", check="make test"))
+        trials = runner.CheckRunner(job, WorkspaceSpec(setup="npm ci", check="make test"))
         ran = await trials.run(checkout, TIPS)
         assert shell.run.await_count == len(codes)
         return ran
@@ -158,14 +158,14 @@ async def test_a_seat_starts_with_the_cache_of_its_base_or_else_the_default_bran
     repository = AsyncMock()
     repository.fetch.return_value = TIPS.refs
     repository.default_branch.return_value = "main"
-    monkeypatch.setattr(trial.CheckRunner, "repository", AsyncMock(return_value=repository))
-    monkeypatch.setattr(trial.CheckRunner, "_shell", lambda *_: nullcontext(shell_with(0)))
+    monkeypatch.setattr(runner.CheckRunner, "repository", AsyncMock(return_value=repository))
+    monkeypatch.setattr(runner.CheckRunner, "_shell", lambda *_: nullcontext(shell_with(0)))
     agents.workspaces.caches.path_of.return_value = tmp_path / "seat"
     (tmp_path / "seat").mkdir()
     (tmp_path / "seat.stamp").touch()
     (tmp_path / "seat.new/left_by_a_crash").mkdir(parents=True)
     job = Job(agents=agents, seat=TURN.seat, id="t", is_trusted=True)
-    await trial.CheckRunner(job, WorkspaceSpec(setup="npm ci", **spec)).start_seat_cache()
+    await runner.CheckRunner(job, WorkspaceSpec(setup="npm ci", **spec)).start_seat_cache()
     assert [one.name for one in tmp_path.glob("seat/*")] == ["package"] * is_copied
 
 
@@ -175,12 +175,12 @@ async def test_the_check_of_a_closed_workspace_has_a_gateway(
     agents, monkeypatch, tmp_path, spec, gateway
 ):
     monkeypatch.setattr(turn_gateway, "new_gateway", lambda *_: nullcontext("a gateway"))
-    monkeypatch.setattr(trial, "hidden_sources", AsyncMock(return_value={}))
-    monkeypatch.setattr(trial, "structs", Mock(replace=lambda _, **new: SimpleNamespace(**new)))
-    monkeypatch.setattr(trial, "Shell", lambda job, *_: job)
-    monkeypatch.setattr(trial.CheckRunner, "repository", AsyncMock())
-    monkeypatch.setattr(trial.CheckRunner, "listing", AsyncMock(return_value={}))
-    trials = trial.CheckRunner(
+    monkeypatch.setattr(runner, "hidden_sources", AsyncMock(return_value={}))
+    monkeypatch.setattr(runner, "structs", Mock(replace=lambda _, **new: SimpleNamespace(**new)))
+    monkeypatch.setattr(runner, "Shell", lambda job, *_: job)
+    monkeypatch.setattr(runner.CheckRunner, "repository", AsyncMock())
+    monkeypatch.setattr(runner.CheckRunner, "listing", AsyncMock(return_value={}))
+    trials = runner.CheckRunner(
         Job(agents=agents, seat=TURN.seat, id="t", is_trusted=False), WorkspaceSpec(**spec)
     )
     async with trials._shell(AsyncMock(path=tmp_path / "checkout"), TIPS, tmp_path) as job:

@@ -39,7 +39,7 @@ async def end(turn, outcome, agents=("dev", "ops"), stalled_after_s=60, goes_on=
     host = Mock(company=lambda: company, is_agent_or_program=lambda seat: seat in agents)
     known = {"events": (TASK,), "has_model": True, "goes_on": goes_on}
     ending = Ending(turn=turn, outcome=outcome, state=AttemptState(**state), **known)
-    await turn_end.note_ending(host, ending)
+    await turn_end.record_ending(host, ending)
 
 
 def rows(store):

@@ -34,7 +34,7 @@ def history(forge, number):
     async def read():
         address = address_of("gitea", forge.clone_url)
         async with connect(address, forge.server.tokens["triage"], SystemClock()) as client:
-            return await HistoryReader(client.api, REPO, all_words=True).of(
+            return await HistoryReader(client.api, REPO, with_all_acts=True).of(
                 await client.issue(number)
             )
 

@@ -34,7 +34,9 @@ def test_a_request_for_changes_reaches_the_agent_and_makes_auto_ask(forge):
         assert team.on_main("a.txt") == ""
         assert "a.txt:1: Write two" in team.requests[key][4]
         assert "and deploy" not in team.requests[key][4]
-        assert team.on_node(LinkStore(team.host.store).of_item(team.item(key)["id"])).has_guest
+        assert team.on_node(
+            LinkStore(team.host.store).of_item(team.item(key)["id"])
+        ).has_outsider_text
         assert f"{BOT} requests changes" in team.say(key, "yes")["check"]
         team.until_state(key, "done")
         assert len(team.requests[key]) == 5

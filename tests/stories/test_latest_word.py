@@ -124,7 +124,9 @@ def test_unclaimed_work_of_a_task_gets_a_pull_request_only_after_a_yes(forge):
 
 @pytest.mark.certifies(1311, 1312)
 def test_the_item_of_a_chats_pull_request_claims_no_later_experiment(forge, monkeypatch):
-    monkeypatch.setattr(times, "HASTENED_S", 5.0)  # so that the second turn comes before the item
+    monkeypatch.setattr(
+        times, "MIN_READ_GAP_S", 5.0
+    )  # so that the second turn comes before the item
     with working(forge) as team:
         experiment = [*unclaimed("echo experiment > b.txt"), "NOT finished, do not merge."]
         text = team.task(*finished("echo one > a.txt"), *experiment)
@@ -132,7 +134,7 @@ def test_the_item_of_a_chats_pull_request_claims_no_later_experiment(forge, monk
         team.wait(lambda: team.call("events", type="agent_turn_completed", last=5))
         team.call("send", handle="dev", text="Now try an experiment", conversation="c")
         team.wait(lambda: not team.plans[text])
-        monkeypatch.setattr(times, "HASTENED_S", 0.2)
+        monkeypatch.setattr(times, "MIN_READ_GAP_S", 0.2)
 
         def is_decided():
             for pull in forge.pulls():

@@ -607,13 +607,13 @@ def test_a_stored_no_posts_no_new_request_while_its_answer_is_on_the_way(asking,
     (first,) = shop.wait(crew.requests)
     crew.rests()
     monkeypatch.setattr(watch, "REFUSAL_GRACE_S", 3600.0)
-    looks, look = [], watch.LineageWatch.look
+    looks, look = [], watch.LineageWatch.refresh_request
 
     async def counted(*args, **more):
         looks.append(await look(*args, **more))
 
     shop.call("workspace.refuse", key=key)
-    monkeypatch.setattr(watch.LineageWatch, "look", counted)
+    monkeypatch.setattr(watch.LineageWatch, "refresh_request", counted)
     shop.wait(lambda: len(looks) > 1)
     assert [one["id"] for one in crew.requests()] == [first["id"]]
     if then == "nothing":

@@ -5,7 +5,7 @@ from datetime import timedelta
 import httpx2
 import pytest
 
-from crewlet.features.landing.checks.machine import snapshot
+from crewlet.features.landing.checks.machine import snapshot_rules
 from crewlet.features.landing.forge.vendors import times
 from tests.features.landing.checks.embedded import EmbeddedShop
 from tests.features.landing.checks.shop import work
@@ -25,8 +25,8 @@ class EmbeddedTeam(EmbeddedShop, Team):
 def forge(tmp_path, monkeypatch):
     monkeypatch.setattr("tests.features.landing.forge.team.Team", EmbeddedTeam)
     monkeypatch.setattr(times, "READ_S", 0.5)
-    monkeypatch.setattr(times, "HASTENED_S", 0.2)
-    monkeypatch.setattr(snapshot, "GREEN_FOR", timedelta(seconds=0.1))
+    monkeypatch.setattr(times, "MIN_READ_GAP_S", 0.2)
+    monkeypatch.setattr(snapshot_rules, "MIN_GREEN_TIME", timedelta(seconds=0.1))
     with on_github(tmp_path) as forge:
         monkeypatch.setenv("TOKEN", forge.tokens["fixer"])
         yield forge

@@ -240,8 +240,8 @@ def test_only_a_yes_merges_while_the_mailbox_is_too_long_to_read(shop, monkeypat
         for number in range(3):
             send(shop, "Other work", f"other-{number}")
 
-    monkeypatch.setattr(read_cache, "MAX_READ", 2)
-    monkeypatch.setattr(reader, "MAX_READ", 2)
+    monkeypatch.setattr(read_cache, "MAX_MESSAGES_READ", 2)
+    monkeypatch.setattr(reader, "MAX_MESSAGES_READ", 2)
     send(shop, shop.task(meanwhile(fill), *finished(A)))
     assert "messages in the mailbox of dev" in outcome(shop)
     shop.text("approve", shop.call("todo")[0]["id"])

@@ -80,7 +80,11 @@ def test_each_field_is_kept_when_its_row_is_converted(old):
     row, link, wording = subprocess.check_output(command, env=environment(old)).splitlines()
     fields = msgspec.json.decode(row)
     new = upgraded(fields)
-    assert (new.approved_by, new.last_yes, new.asked) == ("ada", new.yes, "bob wrote")
+    assert (new.approved_by, new.last_approval, new.why_auto_asks) == (
+        "ada",
+        new.approval,
+        "bob wrote",
+    )
     written = msgspec.json.decode(msgspec.json.encode(new))
     for name in ("merges", "late", "taken", "moves", "is_deleted", "foreign", "effects"):
         assert written[name] == fields[name]

@@ -40,7 +40,12 @@ from crewlet.events import Event
 from crewlet.events.bodies import AccessRefused
 from crewlet.features.coding.tools.preparation import prepared
 from crewlet.features.coding.tools.shell import Shell, last_words, output_of
-from crewlet.features.landing.checks.git.trial import CheckRunner, Ran, named, workspaces_of
+from crewlet.features.landing.checks.git.runner import (
+    CheckRun,
+    CheckRunner,
+    quoted_command,
+    workspaces_of,
+)
 from crewlet.features.landing.checks.turn.claims import has_checkout
 from crewlet.features.landing.polling import feature as polling
 from crewlet.features.landing.tool_trials.scope import operator_scope
@@ -236,7 +241,7 @@ async def _turn(node: Node, probe: _Probe, handle: str, spec: WorkspaceSpec | No
         held = probe.holds.get(handle) or Misconfigured(end.reason or end.outcome)
         return Finding("failed", check, held.reason, held.fix)
     where = "" if spec is None else " in a fresh checkout"
-    after = f", after {named(spec.setup)}" if spec is not None and spec.setup else ""
+    after = f", after {quoted_command(spec.setup)}" if spec is not None and spec.setup else ""
     return Finding("ok", check, f"it starts{where}{after}")
 
 
@@ -372,21 +377,23 @@ async def _tool(shell: Shell, tool: str, check: str) -> Finding:
     return Finding("warning", check, f"in the sandbox: {output}", fix)
 
 
-def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace, ran: Ran) -> Finding:
+def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace, ran: CheckRun) -> Finding:
     """Return the finding for `ran`, the run of the seat's check on its base branch."""
     check = _CHECK.format(turn.seat.handle)
     lines = [line.rstrip()[:SHOWN_CHARS] for line in ran.output.split("\n") if line.strip()]
     output = "\n".join(lines[-SHOWN_LINES:]) or "no output"
     if lacking := " ".join(workspaces_of(turn).checkout_of(workspace).unfilled.values()):
-        result = ran.failure or f"{named(spec.check)} passes"
+        result = ran.failure or f"{quoted_command(spec.check)} passes"
         detail = f"{result} on {workspace.base} without a submodule. {lacking}\n{output}"
         fix = "fill it in your checkout, or fetch it in `setup` and list its host in `network`"
         return Finding("failed" if ran.failure else "warning", check, detail, fix)
     if ran.skipped:
-        detail = f"{named(spec.check)} tests nothing on {workspace.base}: {ran.skipped}"
+        detail = f"{quoted_command(spec.check)} tests nothing on {workspace.base}: {ran.skipped}"
         return Finding("warning", check, detail, 'until it runs your tests, work is "not checked"')
     if not ran.failure:
-        return Finding("ok", check, f"{named(spec.check)} passes on {workspace.base}\n{output}")
+        return Finding(
+            "ok", check, f"{quoted_command(spec.check)} passes on {workspace.base}\n{output}"
+        )
     detail = f"{workspace.base} is red already: {ran.failure}\n{output}"
     fix = f"mend {workspace.base}, or correct `workspace.check`"
     if spec.is_closed:

@@ -27,14 +27,14 @@ def stop(seconds, by=""):
     return Act(effect="stop", by=by, at=at(seconds))
 
 
-DONE = replace(ITEM, claim="done")
+DONE = replace(ITEM, claimed_state="done")
 SECOND = Item("ENG-2", "id-2")
 PASS = finding("passed", "a")
 FAILURE = finding("failed", "a", reason="check")
 REQUEST = "approval-0123456789"
-YES = Act(effect="yes", by="ada", commit="a", at=at(100), shown=())
+YES = Act(effect="yes", by="ada", commit="a", at=at(100), shown_act_ids=())
 BY_REVIEW = Act(effect="yes", by="ada", commit="a", at=at(100), review=7)
-CHAT = LastTurn(conversation="slack:a", posts=True)
+CHAT = LastTurn(conversation="slack:a", posts_answer=True)
 PULL = Pull(
     state="open",
     number=2,
@@ -43,18 +43,18 @@ PULL = Pull(
     compared=Comparison(head="a", base="m"),
 )
 
-PUSHED = replace(START, work=work("a"), items=(DONE,), claim="a", starts=("m",))
+PUSHED = replace(START, work=work("a"), items=(DONE,), claimed_commit="a", starts=("m",))
 PASSED = replace(
     PUSHED,
     state="passed",
     work=replace(PUSHED.work, check=PASS),
     passed=Pass(at=at(10), shown_at=at(10)),
 )
-UNCLAIMED = replace(PASSED, items=(ITEM,), claim="")
-HELD = replace(PASSED, state="held", hold=HOLD, claim="")
+UNCLAIMED = replace(PASSED, items=(ITEM,), claimed_commit="")
+HELD = replace(PASSED, state="held", hold=HOLD, claimed_commit="")
 WAITING = replace(PASSED, state="waiting", request=REQUEST, requests=1)
-DECLINED = replace(PASSED, state="declined", claim="", acts=(stop(50),))
-APPROVED = replace(PASSED, state="approved", yes=YES)
+DECLINED = replace(PASSED, state="declined", claimed_commit="", acts=(stop(50),))
+APPROVED = replace(PASSED, state="approved", approval=YES)
 SUBMITTED = replace(PASSED, state="submitted", pull=PULL)
 FAILED = replace(PUSHED, state="failed", work=replace(PUSHED.work, check=FAILURE))
 MERGED = replace(UNCLAIMED, state="merged", work=replace(work("a"), check=PASS.merged("main", "n")))
@@ -62,7 +62,7 @@ WITHDRAWN = replace(UNCLAIMED, state="withdrawn")
 
 
 def expect(landing, owes=None, **fields):
-    """`owes` names the row's effects in their order. `yes__by` stands for `yes.by`."""
+    """`owes` names the row's effects in their order. `hold__code` stands for `hold.code`."""
     __tracebackhide__ = True
     found = {name: attrgetter(name.replace("__", "."))(landing) for name in fields}
     assert found == fields, f"found {found}"

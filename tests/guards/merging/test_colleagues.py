@@ -60,8 +60,8 @@ async def test_a_reply_is_missed_if_a_later_turn_has_given_it_up(monkeypatch, fa
     log = LogState()
     log.earlier = (SimpleNamespace(**turn, event_ids=[reply_id("c")]),)
     log.event_ids = facts.get("current", [])
-    landing = SimpleNamespace(seat="dev", source=LastTurn(began=at(10)))
-    assert await colleagues.missed(host, landing, log) is (asked if is_missed else None)
+    landing = SimpleNamespace(seat="dev", last_turn=LastTurn(began=at(10)))
+    assert await colleagues.missed_reply(host, landing, log) is (asked if is_missed else None)
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.machine.pull import Comparison, PullRequest
 from crewlet.features.landing.checks.machine.pull_inputs import Ended
-from crewlet.features.landing.checks.machine.snapshot import with_pull
+from crewlet.features.landing.checks.machine.snapshot_rules import with_pull
 from crewlet.features.landing.forge.pulls.ending import ending_of
 from tests.features.landing.checks.exploration import work
 from tests.guards.merging.rows import SUBMITTED, at
@@ -51,21 +51,21 @@ def ending(history, *, known="head", tip="head", took="head", merge="squash", st
     visit = visit_of(row, Fetched("", BareClone(history.path), {}))
     found = PullRequest(number=2, state="merged", head=ids[tip], base="main", merge=ids[merge])
     ended = asyncio.run(ending_of(visit, found))
-    assert ended.found.head == ids[took]
+    assert ended.pull_request.head == ids[took]
     return ended, [call.args[1] for call in visit.forge.comment_once.await_args_list]
 
 
 @pytest.mark.parametrize(("tip", "words"), [("more", "came too late"), ("", "is deleted")])
 def test_a_commit_that_missed_the_merge_is_not_called_merged(history, tip, words):
     ended, (comment,) = ending(history, known="more", tip=tip, start="half")
-    assert ended.late == history.ids["more"] and words in ended.note and words in comment
+    assert ended.late_commit == history.ids["more"] and words in ended.note and words in comment
     assert [one.subject for one in ended.work.commits] == ["half", "head"]
 
 
 @pytest.mark.parametrize("facts", [{}, {"took": "gone"}, {"known": "half", "merge": "gone"}])
 def test_nothing_is_said_of_a_whole_merge_or_of_commits_that_the_node_lacks(history, facts):
     ended, comments = ending(history, **facts)
-    assert (ended.work, ended.late, comments) == (None, "", [])
+    assert (ended.work, ended.late_commit, comments) == (None, "", [])
 
 
 @pytest.mark.parametrize(("start", "base"), [("root", ""), ("head", "root"), ("gone", "root")])

@@ -51,7 +51,9 @@ class Board:
         self.holds = Fresh(self.host)
 
     async def words(self, landing):
-        return [one.position for one in (await read_consent(self.host, landing, exact=True)).words]
+        return [
+            one.position for one in (await read_consent(self.host, landing, exact=True)).objections
+        ]
 
     async def new(self, **fields):
         await self.team.new(wait_s=0, **{"assignee": "dev", **fields})
@@ -61,7 +63,7 @@ class Board:
         now = self.host.clock.now()
         source = replace(SOURCE, conversation=f"tracker:{self.key}")
         self.landing = replace(
-            PASSED, source=source, items=(item,), passed=Pass(at=now, shown_at=now)
+            PASSED, last_turn=source, items=(item,), passed=Pass(at=now, shown_at=now)
         )
         return self.landing
 
@@ -101,12 +103,12 @@ def test_no_work_is_merged_for_an_item_that_no_longer_asks_for_it():
     async def test(board, holds):
         for change in ({"state": "dropped"}, {"assignee": "ops"}):
             landing = await board.new()
-            assert await holds.lost(landing) == ()
+            assert await holds.lost_items(landing) == ()
             await board.set(ADA, **change)
-            assert await holds.lost(landing) == (board.key,)
+            assert await holds.lost_items(landing) == (board.key,)
         await board.new()
         purged = replace(landing, items=(Item(board.key, "earlier"), Item("ENG-9", "gone", "done")))
-        assert await holds.lost(purged) == (board.key, "ENG-9")
+        assert await holds.lost_items(purged) == (board.key, "ENG-9")
         assert await holds.finished_goals(purged) == ()
 
     on_board(test)
@@ -123,7 +125,12 @@ def test_the_reads_before_a_merge_are_never_stale():
             company=board.host.company,
         )
         holds = HoldFinder(host, "dev", exact=True)
-        for read in (holds.lost, holds.finished_goals, holds.doubt, holds.on_items):
+        for read in (
+            holds.lost_items,
+            holds.finished_goals,
+            holds.why_needs_person,
+            holds.hold_on_items,
+        ):
             await read(landing)
         assert spy.called and all(one.kwargs == {"surface": "seat"} for one in spy.await_args_list)
 
@@ -139,9 +146,12 @@ def test_a_decision_reads_its_item_once(monkeypatch):
         monkeypatch.setattr(board.host.state_logs, "read", spy)
         holds = HoldFinder(board.host, "dev", exact=True)
         await holds.reads.read_items(landing)
-        assert not (await holds.lost(landing) or await holds.doubt(landing))
+        assert not (await holds.lost_items(landing) or await holds.why_needs_person(landing))
         assert not await moves_of(holds.reads, landing)
-        assert await holds.on_items(landing) and (await consent_from(holds.reads, landing)).words
+        assert (
+            await holds.hold_on_items(landing)
+            and (await consent_from(holds.reads, landing)).objections
+        )
         exact = [one for one in spy.await_args_list if one.kwargs == {"surface": "seat"}]
         assert [one.args[0].name for one in exact] == ["dossier"]
 
@@ -151,15 +161,15 @@ def test_a_decision_reads_its_item_once(monkeypatch):
 def test_auto_merges_no_work_for_an_outsider_or_a_dropped_goal():
     async def test(board, holds):
         goal = await board.new(by=replace(LEAD, outsider=True))
-        assert await holds.doubt(goal) == sentences.filed_for_outsider("ENG-1")
+        assert await holds.why_needs_person(goal) == sentences.filed_for_outsider("ENG-1")
         landing = await board.new(parent="ENG-1")
         await board.team.set("ENG-1", ADA, wait_s=0, state="dropped")
-        assert (await read_consent(board.host, landing, exact=True)).ending(YES).by == "ada"
+        assert (await read_consent(board.host, landing, exact=True)).act_that_voids(YES).by == "ada"
         node = ItemWriter(board.host.state_logs, "dev", "", outsider=False)
         for answer, doubt in [("no", sentences.goal_dropped("ENG-2", "ENG-1")), ("yes", "")]:
             await node.ask("ENG-2", "ada", "Go on?", "")
             await board.say(ADA, answer, answers=(await holds.item("ENG-2")).questions[-1].comment)
-            assert await holds.doubt(landing) == doubt
+            assert await holds.why_needs_person(landing) == doubt
 
     on_board(test)
 
@@ -211,12 +221,14 @@ def test_the_agents_question_holds_its_work_until_it_is_answered():
             await board.say(DEV, "How much?", ask=asked)
             await board.say(DEV, "With VAT?", ask=asked)
             await board.say(by, text, **more)
-            hold = await holds.first(landing)
+            hold = await holds.first_hold(landing)
             assert (hold is not None and hold.code == "question") == is_open, (by, text, more)
         landing = await board.new(blocked_by=("ENG-1",))
-        assert await holds.first(landing) == Hold("blocked", "ENG-1")
+        assert await holds.first_hold(landing) == Hold("blocked", "ENG-1")
         assert (
-            await holds.first(replace(landing, items=(replace(landing.items[0], claim=""),)))
+            await holds.first_hold(
+                replace(landing, items=(replace(landing.items[0], claimed_state=""),))
+            )
             is None
         )
 
@@ -241,7 +253,7 @@ def test_a_question_to_a_colleague_holds_the_work_until_the_agent_has_the_answer
             channels = [SimpleNamespace(**asked | one) for one in ({"asker": "lead"}, change)]
             stored = [SimpleNamespace(channel=one) for one in channels]
             monkeypatch.setattr(ChannelStore, "all", AsyncMock(return_value=stored))
-            hold = await HoldFinder(host, "dev", exact=True).first(UNCLAIMED)
+            hold = await HoldFinder(host, "dev", exact=True).first_hold(UNCLAIMED)
             assert hold == (Hold("question", "an answer from ops") if is_held else None), change
 
     run_virtual(main)
@@ -259,16 +271,20 @@ def test_each_word_for_the_agent_holds_the_work_until_it_is_read(monkeypatch):
         await board.set(ADA, state="doing")
         words = [await board.say(OPS, "80", answers=1), await board.set(LEAD, title="Mend it")]
         words.append(await board.say(ADA, "Fine"))
-        assert await holds.words(item.key, item.read) == words
+        assert await holds.updates_for_agent(item.key, item.read_position) == words
         assert [await holds.comment_at(item.key, one) for one in words[1:]] == ["", "5"]
         assert await holds.comment_at(item.key, words[2] + 1) == ""
 
         turn = turn_on(item.key)
-        for noted, read in [(words[1], item.read), (words[0], words[1]), (words[2], words[2])]:
-            assert (await holds.first(landing)).code == "unread"
+        for noted, read in [
+            (words[1], item.read_position),
+            (words[0], words[1]),
+            (words[2], words[2]),
+        ]:
+            assert (await holds.first_hold(landing)).code == "unread"
             await board.note(noted)
             assert await holds.read_by(turn, item, at(0)) == read
-        assert await holds.first(landing) is None
+        assert await holds.first_hold(landing) is None
 
     on_board(test)
 
@@ -281,12 +297,12 @@ def test_a_turn_has_read_only_what_woke_it_or_came_before_its_start():
         first, _ = await board.say(ADA, "It is 90"), await board.say(ADA, "It is 80")
         for key, source, read in [
             ("ENG-1", TRACKER, first),
-            ("ENG-2", TRACKER, item.read),
-            ("ENG-1", "slack", item.read),
+            ("ENG-2", TRACKER, item.read_position),
+            ("ENG-1", "slack", item.read_position),
         ]:
             event = SimpleNamespace(source=source, metadata={POSITION: position_text(first)})
             turn = turn_on(key, event)
-            assert await holds.read_by(turn, replace(item, read=0), began) == read
+            assert await holds.read_by(turn, replace(item, read_position=0), began) == read
 
     on_board(test)
 
@@ -306,7 +322,7 @@ def test_only_what_a_person_writes_after_a_yes_ends_it():
         words = [await board.say(ADA, "Wait"), await board.set(ADA, title="Mend it")]
         words.append(await board.set(ADA, state="review"))
         consent = await read_consent(board.host, landing, exact=True)
-        assert [one.position for one in consent.beyond(yes, consent.acts)] == words
+        assert [one.position for one in consent.not_covered_by(yes, consent.acts)] == words
 
         for text, effect, objects in [
             ("crewlet approve", "yes", False),
@@ -315,7 +331,7 @@ def test_only_what_a_person_writes_after_a_yes_ends_it():
         ]:
             taken = HandledComment(await board.say(ADA, text), effect, "e")
             assert (
-                taken.position in await board.words(replace(landing, taken=(taken,)))
+                taken.position in await board.words(replace(landing, handled_comments=(taken,)))
             ) == objects
 
     on_board(test)
@@ -330,7 +346,7 @@ def test_auto_merges_over_no_words_of_a_person_who_may_be_a_writer():
                 complete=AsyncMock(return_value=([replace(post, effect=effect)], ""))
             )
             consent = await consent_from(ReadCache(board.host, exact=True, forge=forge), landing)
-            assert ("carol has commented" in consent.doubt) == has_doubt
+            assert ("carol has commented" in consent.why_needs_person) == has_doubt
 
     on_board(test)
 
@@ -339,7 +355,7 @@ def test_thanks_hold_no_work():
     async def test(board, holds):
         landing = await board.new()
         position = await board.say(ADA, "Thanks")
-        assert await holds.first(landing) is None and await board.words(landing) == []
+        assert await holds.first_hold(landing) is None and await board.words(landing) == []
         assert await holds.comment_at(board.key, position) == "1"
         assert await holds.comment_at(board.key, await board.say(LEAD, "@ops look")) == "2"
 

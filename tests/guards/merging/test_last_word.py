@@ -4,9 +4,9 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.landing import HandledComment, Move
-from crewlet.features.landing.checks.machine.person_rules import MAX_TAKEN
+from crewlet.features.landing.checks.machine.person_rules import MAX_HANDLED_COMMENTS
 from crewlet.features.landing.checks.machine.rules import step
-from crewlet.features.landing.checks.machine.snapshot import with_head
+from crewlet.features.landing.checks.machine.snapshot_rules import with_head
 from crewlet.features.landing.checks.machine.transitions import with_check
 from crewlet.turns.runs.request import Verdict
 from tests.features.landing.checks.exploration import HOLD, ITEM, SOURCE, answered, having, work
@@ -50,13 +50,15 @@ def move(seconds, key="ENG-1", turn=""):
 
 def test_a_yes_counts_only_for_the_work_that_its_giver_saw():
     for landing in (PASSED, WAITING, DECLINED, APPROVED, UNCLAIMED):
-        expect(step(landing, said("yes")), state="approved", yes=YES, in_turn=False, items=(DONE,))
+        expect(
+            step(landing, said("yes")), state="approved", approval=YES, in_turn=False, items=(DONE,)
+        )
     for given in (said("yes"), said("expired")):
         expect_stale(WAITING, replace(given, head="z"))
         expect_stale(WAITING, replace(given, base="next"))
         for landing in (PUSHED, FAILED, MERGED, WITHDRAWN):
             expect_stale(landing, given)
-    landing = with_check(replace(WAITING, pull=PULL), PASS.held_by("It asks."))
+    landing = with_check(replace(WAITING, pull=PULL), PASS.with_obstacle("It asks."))
     expect(step(landing, said("yes")), state="submitted", check=PASS)
 
 
@@ -68,37 +70,40 @@ def test_a_yes_that_arrives_again_or_late_undoes_no_later_word():
     for landing, seconds, by in [
         (APPROVED, 99, "ada"),
         (APPROVED, 100, "bob"),
-        (replace(HELD, yes=replace(YES, commit="z")), 99, "bob"),
+        (replace(HELD, approval=replace(YES, commit="z")), 99, "bob"),
     ]:
         heard = inputs.CommentHandled(TAKEN, said("yes", seconds, by="bob"))
-        expect(step(landing, heard), approved_by=by, taken=(TAKEN,))
+        expect(step(landing, heard), approved_by=by, handled_comments=(TAKEN,))
 
 
 def test_each_of_the_latest_comments_has_one_effect():
     landing = replace(
-        WAITING, taken=tuple(HandledComment(n, "words", "") for n in range(MAX_TAKEN))
+        WAITING,
+        handled_comments=tuple(HandledComment(n, "words", "") for n in range(MAX_HANDLED_COMMENTS)),
     )
     expect(
         step(landing, inputs.CommentHandled(TAKEN)),
-        taken=(*landing.taken[:5], *landing.taken[6:], TAKEN),
+        handled_comments=(*landing.handled_comments[:5], *landing.handled_comments[6:], TAKEN),
     )
     newest = replace(TAKEN, position=999)
     expect(
-        step(landing, inputs.CommentHandled(newest)), taken=(*landing.taken[1:], newest), yes=None
+        step(landing, inputs.CommentHandled(newest)),
+        handled_comments=(*landing.handled_comments[1:], newest),
+        approval=None,
     )
 
 
 def test_a_yes_overrides_only_the_hold_and_the_trouble_that_were_shown():
-    landing = with_head(replace(HELD, pull=PULL, taken=(TAKEN,)), waiver="slow")
-    shown = replace(YES, despite=HOLD.code, waives="slow")
+    landing = with_head(replace(HELD, pull=PULL, handled_comments=(TAKEN,)), waiver="slow")
+    shown = replace(YES, overridden_hold=HOLD.code, ci_waiver="slow")
     comment = said("yes", event_id="e")
     by_comment = {"event_id": "e", "is_own": True, "position": 5}
-    expect(step(landing, said("yes")), yes=shown)
-    expect(step(replace(landing, yes=YES), said("yes")), yes=shown)
-    expect(step(replace(landing, state="submitted"), said("yes")), yes__despite="")
-    expect(step(landing, comment), yes=replace(YES, **by_comment))
-    expect(step(landing, replace(comment, run_id=REQUEST)), yes=replace(shown, **by_comment))
-    expect(step(replace(landing, yes=shown), comment), yes=replace(shown, **by_comment))
+    expect(step(landing, said("yes")), approval=shown)
+    expect(step(replace(landing, approval=YES), said("yes")), approval=shown)
+    expect(step(replace(landing, state="submitted"), said("yes")), approval__overridden_hold="")
+    expect(step(landing, comment), approval=replace(YES, **by_comment))
+    expect(step(landing, replace(comment, run_id=REQUEST)), approval=replace(shown, **by_comment))
+    expect(step(replace(landing, approval=shown), comment), approval=replace(shown, **by_comment))
 
 
 def test_a_no_stops_the_merge_in_every_open_state():
@@ -112,26 +117,28 @@ def test_a_no_stops_the_merge_in_every_open_state():
         (replace(APPROVED, work=work("b")), "held", "Comment"),
     ]:
         after = step(landing, said("no"))
-        expect(after, owes, state=state, yes=None, claim="", refused_at=at(100))
-        expect(after, asked=sentences.ASKED_BEFORE)
-    expect(step(replace(WAITING, needs_person="Odd."), said("no")), needs_person="Odd.")
-    expect(step(WAITING, said("expired")), state="declined", refused_at=None, claim="a")
+        expect(after, owes, state=state, approval=None, claimed_commit="", refused_at=at(100))
+        expect(after, why_auto_asks=sentences.ASKED_BEFORE)
+    expect(step(replace(WAITING, why_needs_person="Odd."), said("no")), why_needs_person="Odd.")
+    expect(step(WAITING, said("expired")), state="declined", refused_at=None, claimed_commit="a")
     expect_stale(MERGED, said("no"))
 
 
 def test_the_reason_for_a_no_is_on_the_item_before_the_agent_wakes():
     for landing in (replace(APPROVED, items=(DONE, SECOND)), UNCLAIMED):
         after = step(landing, said("no", text="Add VAT"))
-        expect(after, "Comment SetState Wake", state="pushed", send_backs=1, yes=None)
+        expect(after, "Comment SetState Wake", state="pushed", send_backs=1, approval=None)
 
 
 def test_words_after_a_yes_stop_a_merge_that_is_under_way():
     words = inputs.ActsRead(having(remark(101)))
     for landing, state in [(APPROVED, "held"), (SUBMITTED, "held"), (FAILED, "failed")]:
-        expect(step(replace(landing, yes=YES), words), state=state, yes=None)
-    seen = replace(APPROVED, yes=replace(YES, shown=(remark(99).id,)))
-    expect(step(seen, inputs.ActsRead(having(remark(99)))), state="approved", yes=seen.yes)
-    expect(step(APPROVED, inputs.ActsRead(having(remark(99)))), state="held", yes=None)
+        expect(step(replace(landing, approval=YES), words), state=state, approval=None)
+    seen = replace(APPROVED, approval=replace(YES, shown_act_ids=(remark(99).id,)))
+    expect(
+        step(seen, inputs.ActsRead(having(remark(99)))), state="approved", approval=seen.approval
+    )
+    expect(step(APPROVED, inputs.ActsRead(having(remark(99)))), state="held", approval=None)
 
 
 def test_if_their_order_is_in_doubt_the_words_end_the_yes():
@@ -158,21 +165,33 @@ def test_if_their_order_is_in_doubt_the_words_end_the_yes():
         (BY_REVIEW, [], copy(101, 9, review=6), True),
         (replace(BY_REVIEW, at=at(100.5)), [], remark(100), True),
     ]:
-        assert (having(*others, words).ending(yes) is not None) == ends, (others, words)
+        assert (having(*others, words).act_that_voids(yes) is not None) == ends, (others, words)
 
 
 def test_moving_the_item_back_ends_the_claim_and_an_earlier_yes():
     back = inputs.MovedBack(move(100))
     landing = step(APPROVED, back)
-    expect(landing, state="passed", yes=None, claim="", claims={}, refused_at=at(100))
-    expect(landing, needs_person=sentences.moved_after_yes(back.move, "ada"))
-    expect(step(APPROVED, inputs.MovedBack(move(99))), state="approved", yes=YES, claim="")
+    expect(
+        landing,
+        state="passed",
+        approval=None,
+        claimed_commit="",
+        claimed_states={},
+        refused_at=at(100),
+    )
+    expect(landing, why_needs_person=sentences.moved_after_approval(back.move, "ada"))
+    expect(
+        step(APPROVED, inputs.MovedBack(move(99))),
+        state="approved",
+        approval=YES,
+        claimed_commit="",
+    )
     for landing in (PUSHED, FAILED, DECLINED):
-        expect(step(landing, back), state=landing.state, claims={}, refused_at=at(100))
-        expect(step(landing, back), needs_person=sentences.STOPPED, stopped_by=back.move.by)
-    expect(step(replace(PUSHED, items=(SECOND,)), back), needs_person="")
-    both = replace(WAITING, items=(DONE, replace(SECOND, claim="done")))
-    expect(step(both, back), "EndRequest", state="held", claims={"ENG-2": "done"})
+        expect(step(landing, back), state=landing.state, claimed_states={}, refused_at=at(100))
+        expect(step(landing, back), why_needs_person=sentences.STOPPED, stopped_by=back.move.by)
+    expect(step(replace(PUSHED, items=(SECOND,)), back), why_needs_person="")
+    both = replace(WAITING, items=(DONE, replace(SECOND, claimed_state="done")))
+    expect(step(both, back), "EndRequest", state="held", claimed_states={"ENG-2": "done"})
     expect(step(replace(APPROVED, work=work("b")), back), state="held")
     assert step(MERGED, back) == MERGED
 
@@ -181,18 +200,25 @@ def test_a_move_that_is_read_again_takes_back_no_later_refusal():
     assert step(DECLINED, inputs.MovedBack(move(50))) == DECLINED
     landing = replace(WAITING, acts=(stop(50),), moves=(move(40), move(41)))
     expect(
-        step(landing, inputs.MovedBack(move(40))), claim="", refused_at=at(50), moves=(move(41),)
+        step(landing, inputs.MovedBack(move(40))),
+        claimed_commit="",
+        refused_at=at(50),
+        moves=(move(41),),
     )
 
 
 def test_only_a_claim_in_the_same_turn_undoes_the_agents_own_move():
     first, second, again = move(1, turn="s"), move(2, "ENG-2", "s"), move(3, turn="s")
-    landing = step(WAITING, inputs.TakingBack(first))
-    thrice = step(step(landing, inputs.TakingBack(second)), inputs.TakingBack(again))
+    landing = step(WAITING, inputs.MovedBackInTurn(first))
+    thrice = step(step(landing, inputs.MovedBackInTurn(second)), inputs.MovedBackInTurn(again))
     expect(thrice, state="waiting", moves=(second, again))
-    expect(step(landing, inputs.TakingBack(move(2, turn="next"))), state="passed", refused_at=at(1))
+    expect(
+        step(landing, inputs.MovedBackInTurn(move(2, turn="next"))),
+        state="passed",
+        refused_at=at(1),
+    )
 
-    claim = replace(answered("done"), source=replace(SOURCE, turn_key="s"))
+    claim = replace(answered("done"), last_turn=replace(SOURCE, turn_key="s"))
     for state, owes in [("waiting", "SetState"), ("submitted", "SetState"), ("held", "")]:
         expect(
             step(replace(landing, state=state), claim), owes, state=state, moves=(), refused_at=None
@@ -204,7 +230,13 @@ def test_only_a_claim_in_the_same_turn_undoes_the_agents_own_move():
 def test_deleting_the_branch_ends_a_yes_but_not_the_next_one():
     gone = inputs.Passed(PASS, "auto", in_turn=False, is_deleted=True)
     landing = step(APPROVED, gone)
-    expect(landing, state="waiting", yes=None, claim="", needs_person=sentences.BRANCH_DELETED)
+    expect(
+        landing,
+        state="waiting",
+        approval=None,
+        claimed_commit="",
+        why_needs_person=sentences.BRANCH_DELETED,
+    )
     landing = step(landing, said("yes"))
     expect(step(landing, gone), state="approved")
     expect(step(step(landing, replace(gone, is_deleted=False)), gone), state="waiting")

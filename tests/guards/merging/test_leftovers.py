@@ -43,7 +43,7 @@ from tests.guards.merging.rows import (
 
 TASK = LastTurn(origin=Origin(turn_id="t"), conversation="event:1", began=at(10))
 ASKED = replace(SOURCE, origin=replace(SOURCE.origin, chain=("lead",)), is_trusted=True)
-ALONE = replace(PUSHED, items=(), claim="", source=TASK)
+ALONE = replace(PUSHED, items=(), claimed_commit="", last_turn=TASK)
 
 
 def after(landing, *given):
@@ -60,16 +60,16 @@ OFFERED = after(ALONE, passes())
 HELD = after(ALONE, passes(hold=HOLD))
 EXPIRED = after(OFFERED, decided(OFFERED, "expired"))
 OVERTAKEN = after(HELD, inputs.Pushed(work("b")))
-ASIDE = after(replace(UNCLAIMED, is_aside=True, state="withdrawn"), passes())
+ASIDE = after(replace(UNCLAIMED, is_by_non_assignee=True, state="withdrawn"), passes())
 LEFT = inputs.LeftOver(at(50))
 
 
 @pytest.mark.certifies(1945)
 def test_a_pass_is_remembered_until_it_is_merged_refused_or_taken_back():
     sent_back = after(OFFERED, decided(OFFERED, "no", "Add VAT"))
-    of_a_release = after(replace(OFFERED, unmerged=""), decided(OFFERED, "expired"))
+    of_a_release = after(replace(OFFERED, unmerged_commit=""), decided(OFFERED, "expired"))
     for landing in (OFFERED, HELD, EXPIRED, OVERTAKEN, ASIDE, sent_back, of_a_release):
-        expect(landing, is_unmerged=True, unmerged="a")
+        expect(landing, is_unmerged=True, unmerged_commit="a")
     for landing, given in [
         (ALONE, passes("off")),
         (PUSHED, passes("ask")),
@@ -78,43 +78,58 @@ def test_a_pass_is_remembered_until_it_is_merged_refused_or_taken_back():
         (OVERTAKEN, inputs.Unchanged(finding("unchanged", "b"), "auto")),
         (after(EXPIRED, LEFT), inputs.Cleared()),
     ]:
-        expect(step(landing, given), unmerged="", left_at=None)
+        expect(step(landing, given), unmerged_commit="", left_over_at=None)
 
 
 @pytest.mark.certifies(1945)
 def test_work_rests_if_only_a_turn_would_move_it():
     resting = (EXPIRED, OVERTAKEN, ASIDE, FAILED, replace(APPROVED, in_turn=True))
     moving = (OFFERED, HELD, APPROVED, SUBMITTED, step(OFFERED, decided(OFFERED, "expired")))
-    assert tuple(filter(leftover_rules.is_at_rest, (*resting, *moving))) == resting
+    assert tuple(filter(leftover_rules.needs_further_turn, (*resting, *moving))) == resting
     for given in (decided(EXPIRED, "yes"), inputs.Pushed(work("b"))):
-        expect(after(EXPIRED, LEFT, given), left_at=None)
+        expect(after(EXPIRED, LEFT, given), left_over_at=None)
 
 
 @pytest.mark.certifies(1943)
 def test_help_on_an_item_is_offered_and_no_claim_merges_it():
-    answer = inputs.Answered(source=ASKED, base="main", claim="new", offers_help=True)
+    answer = inputs.Answered(
+        last_turn=ASKED, base="main", claim="new", may_offer_delegated_work=True
+    )
     landing = after(ALONE, answer, passes())
-    expect(landing, state="waiting", helps="ENG-1", source__is_trusted=True, needs_claim=False)
-    expect(step(ALONE, replace(answer, has_guest=True)), source__is_trusted=False)
+    expect(
+        landing,
+        state="waiting",
+        delegated_from="ENG-1",
+        last_turn__is_trusted=True,
+        needs_claim=False,
+    )
+    expect(step(ALONE, replace(answer, has_outsider_text=True)), last_turn__is_trusted=False)
     in_a_chat = replace(ASKED, origin=replace(ASKED.origin, conversation_identity="chat:a"))
-    for other in ({"offers_help": False}, {"source": SOURCE}, {"source": in_a_chat}):
-        expect(after(ALONE, replace(answer, **other), passes()), state="passed", helps="")
-    expect(step(ALONE, replace(answer, items=(ITEM,))), helps="")
-    expect(step(START, answer), helps="")
+    for other in (
+        {"may_offer_delegated_work": False},
+        {"last_turn": SOURCE},
+        {"last_turn": in_a_chat},
+    ):
+        expect(after(ALONE, replace(answer, **other), passes()), state="passed", delegated_from="")
+    expect(step(ALONE, replace(answer, items=(ITEM,))), delegated_from="")
+    expect(step(START, answer), delegated_from="")
 
 
 @pytest.mark.certifies(1946)
 def test_stranded_work_needs_a_yes_from_then_on():
     landing = after(HELD, inputs.Stranded(("a2a-1",)))
     expect(
-        landing, state="waiting", check__obstacle=sentences.STRANDED, source__given_up=("a2a-1",)
+        landing,
+        state="waiting",
+        check__obstacle=sentences.STRANDED,
+        last_turn__abandoned_questions=("a2a-1",),
     )
-    claim = inputs.Answered(source=TASK, base="main", claim="new")
+    claim = inputs.Answered(last_turn=TASK, base="main", claim="new")
     expect(after(landing, claim, passes()), state="waiting")
-    old = replace(after(replace(ALONE, source=ASKED), passes()), unmerged="")
+    old = replace(after(replace(ALONE, last_turn=ASKED), passes()), unmerged_commit="")
     assert was_overlooked(old)
-    expect(step(old, inputs.Stranded(())), state="waiting", helps="ENG-1")
-    for other in (after(ALONE, passes("off")), PASSED, ALONE, replace(OFFERED, unmerged="")):
+    expect(step(old, inputs.Stranded(())), state="waiting", delegated_from="ENG-1")
+    for other in (after(ALONE, passes("off")), PASSED, ALONE, replace(OFFERED, unmerged_commit="")):
         assert not was_overlooked(other)
     for other in (OFFERED, replace(HELD, work=ALONE.work), replace(HELD, work=FAILED.work)):
         expect_stale(other, inputs.Stranded(()))
@@ -151,11 +166,14 @@ def test_a_reply_to_an_earlier_turn_holds_until_a_turn_has_had_it(monkeypatch, f
         TASK,
         origin=replace(TASK.origin, triggers=facts.get("triggers", ())),
         conversation=facts.get("conversation", "event:1"),
-        given_up=facts.get("given_up", ()),
+        abandoned_questions=facts.get("given_up", ()),
     )
 
     async def main():
-        assert bool(await colleagues.unsettled(host, replace(ALONE, source=source))) == holds
+        assert (
+            bool(await colleagues.unsettled_questions(host, replace(ALONE, last_turn=source)))
+            == holds
+        )
 
     run_virtual(main)
 
@@ -197,7 +215,7 @@ def test_the_report_has_the_newest_branches_of_its_period(monkeypatch):
 
 
 def test_failed_work_and_an_items_work_were_not_overlooked():
-    old = replace(OFFERED, state="withdrawn", unmerged="")
+    old = replace(OFFERED, state="withdrawn", unmerged_commit="")
     assert was_overlooked(old)
     failed = replace(old.work, check=replace(old.check, verdict="failed"))
     for other in (replace(old, work=failed), replace(old, items=(ITEM,))):

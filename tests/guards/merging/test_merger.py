@@ -36,7 +36,7 @@ from tests.guards.merging.rows import (
 from tests.guards.merging.world import CHECK_S, SPEC, World
 from tests.guards.virtual import now, virtual
 
-CLAIMED = replace(APPROVED, yes=None)
+CLAIMED = replace(APPROVED, approval=None)
 
 
 @pytest.fixture
@@ -180,7 +180,7 @@ async def test_a_deleted_branch_needs_a_person_only_if_the_node_would_merge_it(w
 async def test_after_a_rewritten_base_only_the_replayed_work_is_merged(attempt):
     done = await attempt(APPROVED, base="n", replayed="b")
     assert (done.base, done.landing.starts) == ("n+b+yes", ("m", "n", "b"))
-    done = await attempt(CLAIMED, replayed="b", own={"needs_person": "Mixed."})
+    done = await attempt(CLAIMED, replayed="b", own={"why_needs_person": "Mixed."})
     assert (done.base, done.verdict.obstacle) == ("m", "Mixed.")
     done = await attempt(APPROVED, own={"verdict": FAILURE})
     assert (done.base, done.verdict.verdict) == ("m", "failed")
@@ -195,7 +195,7 @@ async def test_a_doubt_is_kept_unless_a_lasting_yes_has_settled_it(world):
         (BY_REVIEW, PASS, "Odd."),
         (YES, PASS, ""),
     ]:
-        merger = world(replace(PUSHED, yes=yes), found=found, own={"doubt": "Odd."}).merger
+        merger = world(replace(PUSHED, approval=yes), found=found, own={"finding": "Odd."}).merger
         assert (await merger.check(await merger.on_current_base(), None)).doubt == doubt
 
 

@@ -4,11 +4,16 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.advice import Audience, who_objects
-from crewlet.features.landing.checks.machine.objections import objections, standing
-from crewlet.features.landing.checks.machine.pull import Objections, PullRequest, Review, Veto
+from crewlet.features.landing.checks.machine.advice import Audience, describe_objectors
+from crewlet.features.landing.checks.machine.objections import objections, standing_objections
+from crewlet.features.landing.checks.machine.pull import (
+    ChangeRequest,
+    Objections,
+    PullRequest,
+    Review,
+)
 from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
-from crewlet.features.landing.checks.machine.snapshot import with_needs, with_pull
+from crewlet.features.landing.checks.machine.snapshot_rules import with_missing_approvals, with_pull
 from crewlet.features.landing.forge.pulls.reviewers import WantedReviewers, wanted_for
 from tests.features.landing.checks.exploration import having
 from tests.guards.merging.rows import SUBMITTED, WAITING, YES, at, expect, remark, stop
@@ -24,7 +29,7 @@ def approval(seconds, by="bob"):
 
 def seen(**facts):
     return PullSnapshot(
-        at=at(200), found=PullRequest(number=2, head="a", base="main"), base="m", **facts
+        at=at(200), pull_request=PullRequest(number=2, head="a", base="main"), base="m", **facts
     )
 
 
@@ -41,20 +46,23 @@ def test_words_stand_until_their_writer_approves_without_words():
         (WAIT, [approval(51, "ada")], True),
         (remark(50, review=3), [approval(50)], True),
     ]:
-        assert bool(standing(OPEN, having(words, *approvals))) == stands, (words, approvals)
+        assert bool(standing_objections(OPEN, having(words, *approvals))) == stands, (
+            words,
+            approvals,
+        )
 
 
 @pytest.mark.certifies(2250)
 def test_a_go_ahead_ends_only_the_words_before_it():
     earlier, later = remark(50, position=1), remark(101, position=6)
-    landing = replace(OPEN, acts=(replace(YES, shown=(earlier.id,)),))
-    assert [one.id for one in standing(landing, having(earlier, later))] == [later.id]
+    landing = replace(OPEN, acts=(replace(YES, shown_act_ids=(earlier.id,)),))
+    assert [one.id for one in standing_objections(landing, having(earlier, later))] == [later.id]
 
 
 @pytest.mark.certifies(2250)
 def test_no_review_is_a_yes_while_words_stand_and_none_comes_back():
-    expect(read(OPEN, ADAS, remarks=(WAIT,)), yes=None, pull__used_reviews=(7,))
-    expect(read(REVIEWED, ADAS, remarks=(WAIT,)), yes=None)
+    expect(read(OPEN, ADAS, remarks=(WAIT,)), approval=None, pull__used_reviews=(7,))
+    expect(read(REVIEWED, ADAS, remarks=(WAIT,)), approval=None)
     expect(read(OPEN, ADAS, remarks=(WAIT, approval(60))), approved_by="ada")
     expect(read(read(OPEN, ADAS, remarks=(WAIT,)), ADAS, BOBS, remarks=(WAIT,)), approved_by="bob")
 
@@ -89,17 +97,21 @@ def test_the_words_of_an_approving_review_are_not_called_a_wish_to_wait():
         ([praise, remark(60, "ada")], "`ada` may have asked to wait, and `bob` approved with a"),
     ]:
         found = objections(OPEN, having(*remarks, review))
-        assert who_objects(found, Audience(())).startswith(said) and not found.allow(["eve"])
+        assert describe_objectors(found, Audience(())).startswith(said) and not found.allow(["eve"])
 
 
 @pytest.mark.certifies(2251, 2253)
 def test_a_read_notes_what_the_advice_needs():
     veto = Review(by="b0b", person="bob", commit="a", approves=False, is_disabled=True)
-    landing = with_needs(OPEN, seen(reviews=(veto,), consent=having(WAIT)))
-    expect(landing, pull__vetoes=(Veto("bob", is_disabled=True),), pull__objections__by=("bob",))
+    landing = with_missing_approvals(OPEN, seen(reviews=(veto,), consent=having(WAIT)))
+    expect(
+        landing,
+        pull__change_requests=(ChangeRequest("bob", is_disabled=True),),
+        pull__objections__by=("bob",),
+    )
     assert "b0b" not in landing.pull.needs_review
     off = with_pull(OPEN, merge="off")
-    expect(with_needs(off, seen(consent=having(WAIT))), pull__objections=Objections())
+    expect(with_missing_approvals(off, seen(consent=having(WAIT))), pull__objections=Objections())
 
 
 @pytest.mark.certifies(2251)

@@ -5,11 +5,11 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.approvals import MAX_USED, with_reviews
+from crewlet.features.landing.checks.machine.approvals import MAX_USED_REVIEWS, with_review_approval
 from crewlet.features.landing.checks.machine.landing import Pass
 from crewlet.features.landing.checks.machine.pull import PullRequest, Review
 from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
-from crewlet.features.landing.checks.machine.snapshot import with_pull
+from crewlet.features.landing.checks.machine.snapshot_rules import with_pull
 from tests.features.landing.checks.exploration import ITEM, having, work
 from tests.guards.merging.rows import (
     BY_REVIEW,
@@ -24,8 +24,8 @@ from tests.guards.merging.rows import (
 
 ADAS = Review(by="ada", commit="a", approves=True, id=7, at=at(100))
 BOBS = Review(by="bob", commit="a", approves=True, id=8, at=at(110))
-REVIEWED = with_pull(replace(SUBMITTED, yes=BY_REVIEW, acts=(BY_REVIEW,)), used_reviews=(7,))
-LAPSED = replace(SUBMITTED, claim="")
+REVIEWED = with_pull(replace(SUBMITTED, approval=BY_REVIEW, acts=(BY_REVIEW,)), used_reviews=(7,))
+LAPSED = replace(SUBMITTED, claimed_commit="")
 
 
 def read(landing, *reviews, remarks=(), **facts):
@@ -36,48 +36,53 @@ def read(landing, *reviews, remarks=(), **facts):
         if one.approves
     )
     facts |= {"reviews": reviews, "consent": having(*remarks, *approvals)}
-    return with_reviews(landing, PullSnapshot(at=at(200), found=found, base="m", **facts), ("a",))
+    return with_review_approval(
+        landing, PullSnapshot(at=at(200), pull_request=found, base="m", **facts), ("a",)
+    )
 
 
 def test_only_a_persons_approval_of_this_commit_is_a_yes():
     assert read(SUBMITTED, BOBS, ADAS) == REVIEWED
-    for other in ({"approves": False}, {"is_agents": True}, {"commit": "z"}):
+    for other in ({"approves": False}, {"is_by_agent": True}, {"commit": "z"}):
         assert read(SUBMITTED, replace(ADAS, **other)) == SUBMITTED
-    by_command = replace(SUBMITTED, yes=YES)
+    by_command = replace(SUBMITTED, approval=YES)
     assert read(by_command, BOBS) == by_command
 
 
 def test_an_approval_that_has_ended_does_not_return():
-    expect(read(read(REVIEWED), ADAS), yes=None)
-    expect(read(read(SUBMITTED, past_approvals=(ADAS,)), ADAS), yes=None)
+    expect(read(read(REVIEWED), ADAS), approval=None)
+    expect(read(read(SUBMITTED, past_approvals=(ADAS,)), ADAS), approval=None)
     expect(read(REVIEWED, past_approvals=(ADAS,)), pull__used_reviews=(7,))
-    expect(read(replace(SUBMITTED, acts=(stop(100),)), ADAS), yes=None)
+    expect(read(replace(SUBMITTED, acts=(stop(100),)), ADAS), approval=None)
     freed = replace(SUBMITTED, acts=(stop(98), replace(YES, at=at(99))))
     expect(read(freed, ADAS), approved_by="ada")
-    full = with_pull(SUBMITTED, used_reviews=(1,) * MAX_USED)
-    expect(read(full, ADAS), pull__used_reviews=(*[1] * (MAX_USED - 1), 7))
+    full = with_pull(SUBMITTED, used_reviews=(1,) * MAX_USED_REVIEWS)
+    expect(read(full, ADAS), pull__used_reviews=(*[1] * (MAX_USED_REVIEWS - 1), 7))
     assert read(full, past_approvals=(ADAS,)) == full
 
 
 @pytest.mark.certifies(1313)
 def test_auto_merges_over_no_words_after_an_approval_however_that_has_ended():
-    words, why = (remark(101),), sentences.yes_ended("ada", "bob")
+    words, why = (remark(101),), sentences.approval_voided("ada", "bob")
     for landing, reviews in [(SUBMITTED, [ADAS]), (REVIEWED, [ADAS]), (REVIEWED, [])]:
-        expect(read(landing, *reviews, remarks=words), yes=None, asked=why)
-    expect(read(SUBMITTED, replace(ADAS, commit="z"), remarks=words), asked=why)
+        expect(read(landing, *reviews, remarks=words), approval=None, why_auto_asks=why)
+    expect(read(SUBMITTED, replace(ADAS, commit="z"), remarks=words), why_auto_asks=why)
     past = {"past_approvals": (replace(ADAS, approves=False),), "remarks": words}
-    expect(read(SUBMITTED, **past), asked=sentences.yes_ended("ada", "bob", "review"))
-    expect(read(replace(SUBMITTED, needs_person="Odd."), **past), asked="")
-    expect(read(replace(SUBMITTED, yes=replace(YES, shown=(words[0].id,))), **past), asked="")
+    expect(read(SUBMITTED, **past), why_auto_asks=sentences.approval_voided("ada", "bob", "review"))
+    expect(read(replace(SUBMITTED, why_needs_person="Odd."), **past), why_auto_asks="")
+    expect(
+        read(replace(SUBMITTED, approval=replace(YES, shown_act_ids=(words[0].id,))), **past),
+        why_auto_asks="",
+    )
 
 
 @pytest.mark.certifies(1315)
 def test_an_approval_with_words_is_no_yes_and_holds_the_work():
     own = (remark(100, "ada", review=7),)
     for landing in (REVIEWED, SUBMITTED):
-        expect(read(landing, ADAS, remarks=own), yes=None)
-        expect(read(landing, ADAS, BOBS, remarks=own), yes=None)
-    expect(read(SUBMITTED, ADAS, remarks=own), asked="")
+        expect(read(landing, ADAS, remarks=own), approval=None)
+        expect(read(landing, ADAS, BOBS, remarks=own), approval=None)
+    expect(read(SUBMITTED, ADAS, remarks=own), why_auto_asks="")
     expect(read(SUBMITTED, replace(ADAS, id=9, at=at(101)), remarks=own), approved_by="ada")
 
 

@@ -5,18 +5,18 @@ from msgspec.structs import replace
 
 from crewlet.features.approvals.grammar import ParsedComment
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.consent import Lineage, consent_of
-from crewlet.features.landing.checks.machine.hint import _is_pending
-from crewlet.features.landing.checks.machine.landing import HandledComment, Pass
-from crewlet.features.landing.checks.machine.objections import objections
-from crewlet.features.landing.checks.machine.snapshot import with_pull
-from crewlet.features.landing.checks.machine.thread import (
+from crewlet.features.landing.checks.machine.comment_rules import (
     AskedRequest,
-    Thread,
+    CommentContext,
     answers_request,
     is_waiting,
     with_effect_on_merge,
 )
+from crewlet.features.landing.checks.machine.consent import Lineage, consent_of
+from crewlet.features.landing.checks.machine.hint import _is_pending
+from crewlet.features.landing.checks.machine.landing import HandledComment, Pass
+from crewlet.features.landing.checks.machine.objections import objections
+from crewlet.features.landing.checks.machine.snapshot_rules import with_pull
 from tests.features.landing.checks.exploration import having
 from tests.guards.merging.rows import (
     APPROVED,
@@ -33,13 +33,13 @@ from tests.guards.merging.rows import (
     stop,
 )
 
-OPEN = AskedRequest(run_id=REQUEST, of=("ada",), since=at(10.5))
+OPEN = AskedRequest(run_id=REQUEST, approvers=("ada",), since=at(10.5))
 OTHER = replace(OPEN, run_id="approval-aaaaaaaaaa")
 
 
 def post(meaning, seconds=200, by="ada", run_id="", **more):
     return remark(
-        seconds, by, **{"position": seconds, **more}, reading=ParsedComment(meaning, "", run_id)
+        seconds, by, **{"position": seconds, **more}, parsed=ParsedComment(meaning, "", run_id)
     )
 
 
@@ -48,12 +48,12 @@ def review(seconds=100, by="ada", id=7, commit="a"):
 
 
 def thread(**more):
-    return Thread(**{"approvers": ["ada"], "merge": "ask", **more})
+    return CommentContext(**{"approvers": ["ada"], "merge": "ask", **more})
 
 
 def does(landing, post, is_asked=False, **more):
     more.setdefault("requests", (OPEN,) if landing.request else ())
-    return with_effect_on_merge(landing, thread(**more), post, is_asked=is_asked).handled
+    return with_effect_on_merge(landing, thread(**more), post, is_asked=is_asked).handled_as
 
 
 @pytest.mark.parametrize(("command", "effect"), [("go-ahead", "yes"), ("no", "no")])
@@ -72,7 +72,12 @@ def test_a_command_answers_only_a_request_that_was_open_to_its_writer():
     assert answers_request(WAITING, thread(requests=(OPEN,)), post("no", 10))
     assert not answers_request(WAITING, thread(requests=(OPEN,)), post("no", by="bob"))
     assert not answers_request(SUBMITTED, thread(requests=(OPEN,)), post("no"))
-    for change in ({"of": ("bob",)}, {"since": at(201)}, {"until": at(201)}, {"run_id": "x"}):
+    for change in (
+        {"approvers": ("bob",)},
+        {"since": at(201)},
+        {"until": at(201)},
+        {"run_id": "x"},
+    ):
         assert not answers_request(WAITING, thread(requests=(replace(OPEN, **change),)), post("no"))
 
 
@@ -123,10 +128,16 @@ def test_courtesy_is_silence_unless_it_answers_a_question():
 
 def test_a_comment_that_was_taken_keeps_its_effect():
     assert (
-        does(replace(WAITING, taken=(HandledComment(200, "words", "e"),)), post("go-ahead"))
+        does(
+            replace(WAITING, handled_comments=(HandledComment(200, "words", "e"),)),
+            post("go-ahead"),
+        )
         == "words"
     )
-    assert does(replace(APPROVED, taken=(HandledComment(200, "yes", "e"),)), post("words")) == "yes"
+    assert (
+        does(replace(APPROVED, handled_comments=(HandledComment(200, "yes", "e"),)), post("words"))
+        == "yes"
+    )
 
 
 def test_a_thread_waits_for_no_yes_that_will_never_count():

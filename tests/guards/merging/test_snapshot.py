@@ -5,7 +5,11 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine.landing import PAUSED
 from crewlet.features.landing.checks.machine.pull import BotReview, Job, PullRequest, Review
 from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
-from crewlet.features.landing.checks.machine.snapshot import after_reading, with_head, with_pull
+from crewlet.features.landing.checks.machine.snapshot_rules import (
+    after_reading,
+    with_head,
+    with_pull,
+)
 from crewlet.features.landing.checks.machine.transitions import with_check
 from tests.features.landing.checks.exploration import HOLD, having, work
 from tests.guards.merging.rows import (
@@ -25,7 +29,7 @@ GREEN, RED, RUNNING, CANCELLED = (
     Job(name=state, state=state) for state in ("green", "red", "running", "cancelled")
 )
 VETO = Review(by="eve", commit="a", approves=False, text="No tests")
-AGENTS_VETO = replace(VETO, is_agents=True)
+AGENTS_VETO = replace(VETO, is_by_agent=True)
 APPROVAL = Review(by="ada", commit="a", approves=True, id=7, at=at(20))
 READY = with_head(SUBMITTED, since=at(0), green_since=at(0))
 ASKING = replace(READY, state="waiting", request=REQUEST)
@@ -35,7 +39,7 @@ def read(row=READY, seconds=30, pull=None, github="clean", **facts):
     found = PullRequest(number=2, head="a", base="main", mergeability=github)
     facts = {"base": "m", "jobs": (GREEN,), "is_checked": True, "retries": 2, **facts}
     return after_reading(
-        row, PullSnapshot(at=at(seconds), found=replace(found, **pull or {}), **facts)
+        row, PullSnapshot(at=at(seconds), pull_request=replace(found, **pull or {}), **facts)
     )
 
 
@@ -54,12 +58,12 @@ def expect_question(row, words):
 
 
 def test_the_rule_for_a_merge_holds_on_a_forge_too():
-    expect(read(), pull__due="merge", pull__needs_yes=False, pull__needs_review="")
-    expect(read(with_pull(READY, merge="ask")), state="waiting", pull__needs_yes=True)
+    expect(read(), pull__due="merge", pull__needs_approval=False, pull__needs_review="")
+    expect(read(with_pull(READY, merge="ask")), state="waiting", pull__needs_approval=True)
     expect_wait(read(with_pull(READY, merge="off")), "review", "a person to merge")
     expect_wait(read(is_paused=True), PAUSED, "pause")
-    expect_question(read(doubt="Odd."), "Odd.")
-    expect_question(read(compared(doubt="Odd.")), "Odd.")
+    expect_question(read(why_needs_person="Odd."), "Odd.")
+    expect_question(read(compared(why_needs_person="Odd.")), "Odd.")
     bots = (BotReview(id=1, by="lint", text="No", objects=True),)
     expect_question(read(bots=bots, retries=0), "lint requests changes")
     expect(read(bots=bots), state="pushed")
@@ -74,7 +78,7 @@ def test_a_merge_that_was_due_stops_for_a_draft_or_another_base():
 def test_no_commit_is_merged_that_the_node_has_not_fetched_and_checked():
     for row in (read(pull={"head": "b"}), read(base="n"), read(compared(head="z"))):
         expect(row, pull__due="fetch")
-    expect(read(replace(READY, work=work("a"))), pull__due="check", pull__needs_yes=False)
+    expect(read(replace(READY, work=work("a"))), pull__due="check", pull__needs_approval=False)
     expect(read(has_new_settings=True), pull__due="check")
     expect(read(compared(conflicts=True), is_checked=False), pull__due="check")
     expect(read(compared(conflicts=True)), pull__due="merge")
@@ -112,12 +116,12 @@ def test_a_person_hears_of_ci_or_a_queue_that_will_not_end():
 
 
 def test_a_yes_waives_only_the_trouble_that_its_request_named():
-    asked = read(replace(READY, yes=YES), jobs=(CANCELLED,))
-    expect(asked, state="waiting", yes=YES, needs_person="")
+    asked = read(replace(READY, approval=YES), jobs=(CANCELLED,))
+    expect(asked, state="waiting", approval=YES, why_needs_person="")
     assert read(asked, jobs=(CANCELLED,)) == asked
     row = replace(asked, state="submitted")
     expect_question(read(row, jobs=(CANCELLED,)), "without CI")
-    row = replace(row, yes=replace(YES, waives=row.pull.head.waiver))
+    row = replace(row, approval=replace(YES, ci_waiver=row.pull.head.waiver))
     expect(read(row, jobs=(CANCELLED,), github="unstable"), pull__due="merge")
     expect_question(read(row, jobs=(CANCELLED, replace(CANCELLED, name="e2e"))), "e2e")
 
@@ -131,17 +135,17 @@ def test_the_question_about_ci_ends_only_when_ci_recovers():
 
 def test_red_ci_goes_back_to_the_agent_but_not_for_ever():
     row = read(jobs=(RED, replace(RED, name="e2e")), base_jobs=(RED,), logs="Boom")
-    expect(row, "SetState Record Comment Wake", state="failed", mender="agent", pull__rounds=1)
+    expect(row, "SetState Record Comment Wake", state="failed", fixer="agent", pull__rounds=1)
     expect(row, check__output="Boom", check__on_forge=True, pull__head__was_returned=True)
     assert "round 1 of 2" in row.effects[2].text
     assert "CI failed on a " in row.check.text
     spent = with_pull(READY, rounds=2, conflicts=3)
     for row in (spent, with_head(READY, was_returned=True), with_head(READY, is_foreign=True)):
-        expect(read(row, jobs=(RED,)), "SetState Record AskForHelp", mender="person")
+        expect(read(row, jobs=(RED,)), "SetState Record AskForHelp", fixer="person")
     row = read(
         with_head(spent, was_returned=True), jobs=(RED,), consent=having(remark(1, position=1))
     )
-    expect(row, mender="agent", pull__rounds=1, pull__conflicts=0, pull__spoken=1)
+    expect(row, fixer="agent", pull__rounds=1, pull__conflicts=0, pull__last_comment_position=1)
 
 
 def test_green_ci_ends_only_a_failure_of_ci_that_a_person_was_asked_about():
@@ -150,7 +154,7 @@ def test_green_ci_ends_only_a_failure_of_ci_that_a_person_was_asked_about():
     for after in (
         read(row, jobs=(RUNNING,)),
         read(row, reviews=(AGENTS_VETO,)),
-        read(replace(row, mender="agent")),
+        read(replace(row, fixer="agent")),
         read(replace(row, work=work("a"))),
         read(with_check(row, FAILURE)),
         read(with_check(row, replace(row.check, reason="conflict"))),
@@ -159,17 +163,20 @@ def test_green_ci_ends_only_a_failure_of_ci_that_a_person_was_asked_about():
 
 
 def test_no_yes_merges_over_a_request_for_changes():
-    row = read(replace(READY, yes=YES), reviews=(VETO,))
+    row = read(replace(READY, approval=YES), reviews=(VETO,))
     expect_wait(row, "review", "a new review by eve")
     assert "`eve` has requested changes" in row.pull.needs_review
     expect(read(reviews=(AGENTS_VETO,)), state="failed", check__output="eve: No tests")
-    for review in (APPROVAL, replace(APPROVAL, is_agents=True), replace(AGENTS_VETO, commit="z")):
+    for review in (APPROVAL, replace(APPROVAL, is_by_agent=True), replace(AGENTS_VETO, commit="z")):
         expect(read(reviews=(review,)), pull__due="merge", pull__needs_review="")
 
 
 def test_a_hold_that_came_after_the_yes_stops_the_merge():
-    expect(read(replace(READY, yes=YES), hold=HOLD), state="held", claim="")
-    expect(read(replace(READY, yes=replace(YES, despite=HOLD.code)), hold=HOLD), pull__due="merge")
+    expect(read(replace(READY, approval=YES), hold=HOLD), state="held", claimed_commit="")
+    expect(
+        read(replace(READY, approval=replace(YES, overridden_hold=HOLD.code)), hold=HOLD),
+        pull__due="merge",
+    )
 
 
 def test_a_person_is_asked_once_and_refused_work_costs_nothing_more():
@@ -180,13 +187,16 @@ def test_a_person_is_asked_once_and_refused_work_costs_nothing_more():
     refused = replace(DECLINED, pull=READY.pull)
     expect(read(refused, hold=HOLD), "", state="declined")
     expect(read(refused, jobs=(RED,)), "", state="declined")
-    for change in ({"acts": ()}, {"yes": YES}, {"state": "submitted"}):
+    for change in ({"acts": ()}, {"approval": YES}, {"state": "submitted"}):
         expect(read(replace(refused, **change), jobs=(RED,)), state="failed")
 
 
 def test_the_review_that_a_protection_needs_is_given_with_the_doubts_in_view():
     doubted = with_check(READY, replace(PASS, doubt="Odd."))
-    for row in (read(required_approvals=1, doubt="Odd."), read(doubted, required_approvals=1)):
+    for row in (
+        read(required_approvals=1, why_needs_person="Odd."),
+        read(doubted, required_approvals=1),
+    ):
         expect_wait(row, "review", "an approving review. Odd.")
         assert row.pull.lacks_approval and row.pull.needs_review
 

@@ -7,8 +7,12 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.landing import Landing, Pass
-from crewlet.features.landing.checks.machine.snapshot import with_head
-from crewlet.features.landing.checks.machine.transitions import after_acts, offered, with_check
+from crewlet.features.landing.checks.machine.snapshot_rules import with_head
+from crewlet.features.landing.checks.machine.transitions import (
+    with_check,
+    with_lasting_request,
+    without_voided_approval,
+)
 from crewlet.features.landing.checks.upgrade.fields import upgraded
 from tests.features.landing.checks.exploration import having
 from tests.guards.merging.rows import (
@@ -32,9 +36,13 @@ from tests.guards.merging.rows import (
     remark,
 )
 
-REQUEST = offered(PASSED, PASS).request
+REQUEST = with_lasting_request(PASSED, PASS).request
 AFTER_REQUEST = replace(
-    SUBMITTED, items=(replace(DONE, read=5), SECOND), request=REQUEST, requests=1, answered=REQUEST
+    SUBMITTED,
+    items=(replace(DONE, read_position=5), SECOND),
+    request=REQUEST,
+    requests=1,
+    answered_request=REQUEST,
 )
 
 
@@ -53,35 +61,47 @@ def test_a_restart_changes_no_row():
     in_chat = replace(
         PUSHED,
         chat="slack:a",
-        asked_at=at(1),
-        words=(remark(2),),
-        shown={"a": at(3)},
+        ordered_at=at(1),
+        quoted_objections=(remark(2),),
+        act_shown_at={"a": at(3)},
         has_outsider=True,
     )
-    for landing in (in_chat, HELD, DECLINED, FAILED, MERGED, replace(SUBMITTED, yes=BY_REVIEW)):
+    for landing in (
+        in_chat,
+        HELD,
+        DECLINED,
+        FAILED,
+        MERGED,
+        replace(SUBMITTED, approval=BY_REVIEW),
+    ):
         assert msgspec.json.decode(encode(landing), type=Landing) == landing
 
 
 @pytest.mark.certifies(2557)
 def test_a_review_that_rested_on_the_agents_claim_is_no_yes():
-    fields = json.loads(encode(replace(SUBMITTED, yes=BY_REVIEW)))
+    fields = json.loads(encode(replace(SUBMITTED, approval=BY_REVIEW)))
     fields["yes"]["has_words"] = True
-    assert upgraded(fields).yes is None
+    assert upgraded(fields).approval is None
 
 
 @pytest.mark.certifies(1317)
 def test_a_yes_keeps_its_limits():
     landing = with_head(AFTER_REQUEST, waiver="slow")
     landing = with_flags(landing, {"outranked": "blocked"}, approved_by="ada")
-    expect(landing, yes=replace(YES, shown=None, position=5, despite="blocked", waives="slow"))
-    expect(with_flags(SUBMITTED), yes=None, claim="a")
+    expect(
+        landing,
+        approval=replace(
+            YES, shown_act_ids=None, position=5, overridden_hold="blocked", ci_waiver="slow"
+        ),
+    )
+    expect(with_flags(SUBMITTED), approval=None, claimed_commit="a")
 
 
 @pytest.mark.certifies(1317)
 def test_no_claim_appears():
-    expect(with_flags(HELD, must_claim=True, approved_by="ada"), claim="", yes=None)
-    expect(with_flags(UNCLAIMED), claim="")
-    expect(with_flags(replace(MERGED, source=CHAT)), claim="")
+    expect(with_flags(HELD, must_claim=True, approved_by="ada"), claimed_commit="", approval=None)
+    expect(with_flags(UNCLAIMED), claimed_commit="")
+    expect(with_flags(replace(MERGED, last_turn=CHAT)), claimed_commit="")
 
 
 def test_no_refusal_is_forgotten_or_invented():
@@ -101,9 +121,9 @@ def test_no_comment_counts_for_an_offer_that_may_have_come_later():
 def test_words_that_may_have_followed_a_yes_end_it():
     """0.4.0 kept a yes after a `no` on the item, if the agent then claimed its work again."""
     landing = with_flags(
-        replace(AFTER_REQUEST, source=replace(CHAT, turn_key="2")), approved_by="ada"
+        replace(AFTER_REQUEST, last_turn=replace(CHAT, turn_key="2")), approved_by="ada"
     )
     expect(landing, approved_by="ada")
     for words in (remark(50, position=4), remark(50, position=4, thread=2)):
-        expect(after_acts(landing, having(words)), approved_by="")
+        expect(without_voided_approval(landing, having(words)), approved_by="")
     expect(with_flags(replace(landing, items=()), approved_by="ada"), approved_by="")

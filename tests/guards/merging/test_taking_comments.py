@@ -20,7 +20,7 @@ from tests.features.work.wakes.scene import ADA, ROOT
 async def after(team, row, text, by=ADA):
     await sleep(2)
     await team.comment(text, by=by, wait_s=6)
-    await comments.take_ahead(controller_of(team))
+    await comments.apply_from_mailbox(controller_of(team))
     await sleep(1)
     return await controller_of(team).apply(row)
 
@@ -29,8 +29,8 @@ def test_refused_work_is_merged_only_by_an_approvers_go_ahead():
     async def test(team):
         row = await after(team, await offer(team), "crewlet refuse")
         assert row.state == "declined"
-        assert not (await after(team, row, "crewlet approve", ROOT)).yes
-        assert not (await after(team, row, "yes")).yes
+        assert not (await after(team, row, "crewlet approve", ROOT)).approval
+        assert not (await after(team, row, "yes")).approval
         assert (await after(team, row, "crewlet approve")).approved_by == "ada"
 
     in_shop(test)
@@ -55,8 +55,8 @@ def test_a_go_ahead_that_may_mean_two_branches_merges_neither():
         other = replace(row, work=replace(row.work, branch="other"), state="declined", request="")
         await controller.store.write(None, other, 0)
         await controller.load()
-        assert not (await after(team, row, "crewlet approve")).yes
-        assert not (await controller.apply(other)).yes
+        assert not (await after(team, row, "crewlet approve")).approval
+        assert not (await controller.apply(other)).approval
 
     in_shop(test)
 
@@ -79,11 +79,11 @@ def test_a_no_is_not_lost_if_one_of_its_writes_fails(write, monkeypatch):
         with monkeypatch.context() as patch, pytest.raises(StoreUnavailable):
             patch.setattr("crewlet.features.approvals.answers.MIN_WAIT_IN_MAILBOX", timedelta(0))
             patch.setattr(owner, name, down)
-            await comments.take_ahead(controller_of(team))
+            await comments.apply_from_mailbox(controller_of(team))
         await team.first.ask("seat.resume", handle="dev")
         await sleep(5)
         row = await controller_of(team).apply(row)
-        assert (row.state, [one.effect for one in row.taken]) == ("declined", ["no"])
+        assert (row.state, [one.effect for one in row.handled_comments]) == ("declined", ["no"])
         assert await team.first.ask("inbox.peek", handle="dev") == []
 
     in_shop(test)

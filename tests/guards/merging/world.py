@@ -12,7 +12,7 @@ from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.git.own_work import OwnWork
-from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.checks.git.runner import Tips
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.rules import step
 from crewlet.features.landing.checks.merging import merger
@@ -56,7 +56,7 @@ class World:
             "Judge",
             "HoldFinder",
             "consent_from",
-            "own_work",
+            "replay_if_needed",
             "land",
             "git",
             "moves_of",
@@ -122,7 +122,12 @@ class World:
     def _holdfinder(self, host, seat, *, exact):
         assert exact, "a stale read may miss a person's last word"
 
-        facts = {"lost": "lost", "doubt": "doubt", "first": "hold", "finished_goals": "goals"}
+        facts = {
+            "lost_items": "lost",
+            "why_needs_person": "doubt",
+            "first_hold": "hold",
+            "finished_goals": "goals",
+        }
         readers = {name: self._reader(fact) for name, fact in facts.items()}
         return SimpleNamespace(reads=EXACT, **readers)
 
@@ -157,7 +162,7 @@ class World:
 
         return SimpleNamespace(check=check)
 
-    async def _own_work(self, trials, tips, landing, check_fence):
+    async def _replay_if_needed(self, trials, tips, landing, check_fence):
         refs = {**tips.refs, HEADS + tips.branch: self.replayed or tips.head}
         return OwnWork(replace(tips, refs=refs), **self.own)
 

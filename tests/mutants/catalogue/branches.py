@@ -14,7 +14,7 @@ def an_early_reply_counts_as_read(patch: Patches) -> None:
     """Only the time of a reply says whether the agent has had it."""
 
     async def by_time(host, row, channel):
-        return channel.state == "open" or colleagues.came_during(channel, row.source)
+        return channel.state == "open" or colleagues.came_during(channel, row.last_turn)
 
     patch.set(colleagues, "_is_unsettled", by_time)
 

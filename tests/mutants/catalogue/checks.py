@@ -1,8 +1,8 @@
 """Faults of the check and the merge."""
 
 from crewlet.agents.programs import launcher
-from crewlet.features.landing.checks.git import trial
-from crewlet.features.landing.checks.judging import doubts
+from crewlet.features.landing.checks.git import runner
+from crewlet.features.landing.checks.judging import findings
 from crewlet.features.landing.checks.people import holds
 from tests.mutants.mutant import Patches, Tier
 
@@ -17,7 +17,7 @@ TRIES = f"{PROGRAMS}::test_all_tries_of_a_program_share_its_max_cost_usd"
 @TIER.fault(TRIES, lines=(843,))
 def a_failed_check_is_merged(patch: Patches) -> None:
     """The check's exit code is lost, so the base gets work that fails it."""
-    patch.set(trial, "_STRICT", "trap 'exit 0' EXIT")
+    patch.set(runner, "_STRICT", "trap 'exit 0' EXIT")
 
 
 @TIER.fault(TRIES, lines=(841,))
@@ -35,7 +35,7 @@ def each_try_gets_a_new_allowance(patch: Patches) -> None:
 @TIER.fault(f"{PROGRAMS}::test_auto_leaves_only_instructions_to_a_person[agents]", lines=(845,))
 def auto_merges_protected_files(patch: Patches) -> None:
     """An agent changes the instructions of later agents, and no person is asked."""
-    patch.set(doubts, "protected", lambda changes, spec, files: [])
+    patch.set(findings, "protected", lambda changes, spec, files: [])
 
 
 async def _nothing(changes, repository, agents):
@@ -45,12 +45,12 @@ async def _nothing(changes, repository, agents):
 @TIER.fault(f"{SHORTCUTS}::test_a_shortcut_waits_for_a_person[early-return]", lines=(1000,))
 def the_old_tests_are_not_put_back(patch: Patches) -> None:
     """The second check runs the agent's tests again, so a weakened test lands."""
-    restored = doubts.restored
+    restored = findings.commit_restoring
 
     async def unchanged(repository, commit, old, paths):
         return await restored(repository, commit, old, [])
 
-    patch.set(doubts, "restored", unchanged)
+    patch.set(findings, "commit_restoring", unchanged)
 
 
 @TIER.fault(
@@ -59,7 +59,7 @@ def the_old_tests_are_not_put_back(patch: Patches) -> None:
 )
 def auto_merges_the_company_file(patch: Patches) -> None:
     """An agent raises its own budget, and no person is asked."""
-    patch.set(doubts, "changed_node_files", _nothing)
+    patch.set(findings, "changed_node_files", _nothing)
 
 
 @TIER.fault(

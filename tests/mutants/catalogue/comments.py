@@ -3,7 +3,7 @@
 from crewlet.features.approvals import answers, grammar
 from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.landing.checks.consent import comments
-from crewlet.features.landing.checks.judging import doubts
+from crewlet.features.landing.checks.judging import findings
 from crewlet.features.landing.checks.lineage import read_cache
 from crewlet.features.landing.checks.machine import approvals, stops
 from crewlet.features.landing.checks.machine.landing import Landing
@@ -44,7 +44,7 @@ def the_mailbox_is_not_read(patch: Patches) -> None:
 def a_review_lifts_any_hold(patch: Patches) -> None:
     """A colleague's "LGTM" merges work that its owner has asked to hold."""
     patch.set(Landing, "needs_approver", property(lambda row: False))
-    patch.set(approvals, "standing", lambda row, consent: [])
+    patch.set(approvals, "standing_objections", lambda row, consent: [])
 
 
 @TIER.fault(f"{STOPPED}auto_asks_if_the_agent_claims_what_a_person_has_set_back", lines=(1760,))
@@ -112,4 +112,4 @@ def only_the_diff_is_judged(patch: Patches) -> None:
     async def none(repository, base, head, merged, changed):
         return []
 
-    patch.set(doubts, "unseen_files", none)
+    patch.set(findings, "unseen_files", none)

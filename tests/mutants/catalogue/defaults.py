@@ -15,7 +15,7 @@ from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.server import config
 from crewlet.company import templates
 from crewlet.company.sections import approvals
-from crewlet.features.landing.checks.git import trial
+from crewlet.features.landing.checks.git import runner
 from crewlet.features.landing.forge.pulls import reading
 from crewlet.features.landing.forge.vendors import client
 from crewlet.features.spending.budgets.account import Account
@@ -47,13 +47,13 @@ def init_writes_auto(patch: Patches) -> None:
 @TIER.fault(TWO_CHANGES, lines=(843, 1651))
 def a_closed_sandbox_loses_the_exit_code(patch: Patches) -> None:
     """A failed check passes, but only in the sandbox that `init` writes."""
-    run = trial.CheckRunner.run
+    run = runner.CheckRunner.run
 
     async def lenient(self, checkout, tips):
         ran = await run(self, checkout, tips)
         return replace(ran, failure="") if self._spec.is_closed else ran
 
-    patch.set(trial.CheckRunner, "run", lenient)
+    patch.set(runner.CheckRunner, "run", lenient)
 
 
 @TIER.fault(f"{DISMISSAL}[github]", f"{DISMISSAL}[gitea]", lines=(1652,))

@@ -5,7 +5,7 @@ from datetime import timedelta
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.lineage import items
-from crewlet.features.landing.checks.machine import approvals, queue, snapshot
+from crewlet.features.landing.checks.machine import approvals, queue, snapshot_rules
 from crewlet.features.landing.forge import copying, feature, people, posts, threads
 from crewlet.features.landing.forge.vendors import api
 from crewlet.features.landing.polling import history
@@ -26,7 +26,11 @@ async def ready(value):
 
 
 def without_line(patch, line):
-    patch.set(snapshot, "CONDITIONS", tuple(one for one in snapshot.CONDITIONS if one is not line))
+    patch.set(
+        snapshot_rules,
+        "CONDITIONS",
+        tuple(one for one in snapshot_rules.CONDITIONS if one is not line),
+    )
 
 
 @TIER.fault(f"{ISSUES}strangers_and_other_labels_cause_no_request", lines=(1041,))
@@ -46,7 +50,7 @@ def a_writer_gets_all_tools(patch: Patches) -> None:
 @TIER.fault(f"{KEEPS}[head]", lines=(1046,))
 def an_unchecked_head_is_merged(patch: Patches) -> None:
     """A commit that was pushed after the check is merged under the earlier verdict."""
-    without_line(patch, snapshot._new_commits)
+    without_line(patch, snapshot_rules._new_commits)
 
 
 @TIER.fault(f"{KEEPS}[unchecked]", lines=(1046,))
@@ -59,19 +63,19 @@ def a_pass_on_an_old_base_is_merged(patch: Patches) -> None:
 @TIER.fault(f"{KEEPS}[veto]", lines=(1046,))
 def requested_changes_are_ignored(patch: Patches) -> None:
     """The node leaves a writer's objection to the forge, which may merge in spite of it."""
-    without_line(patch, snapshot._changes_requested)
+    without_line(patch, snapshot_rules._changes_requested)
 
 
 @TIER.fault(f"{RULES}ci_must_be_green_in_two_successive_reads", lines=(1046,))
 def the_first_green_job_is_enough(patch: Patches) -> None:
     """The node merges before a slower job has appeared."""
-    patch.set(snapshot, "GREEN_FOR", timedelta())
+    patch.set(snapshot_rules, "MIN_GREEN_TIME", timedelta())
 
 
 @TIER.fault(f"{RULES}red_ci_without_a_new_commit_asks", lines=(1047,))
 def red_ci_wakes_no_agent(patch: Patches) -> None:
     """A failure of CI reaches neither the agent nor a person."""
-    without_line(patch, snapshot._red_ci)
+    without_line(patch, snapshot_rules._red_ci)
 
 
 @TIER.fault(
@@ -79,13 +83,15 @@ def red_ci_wakes_no_agent(patch: Patches) -> None:
 )
 def any_approval_is_a_yes(patch: Patches) -> None:
     """The approval of an agent, or of an earlier commit, merges the work."""
-    with_reviews = snapshot.with_reviews
+    with_reviews = snapshot_rules.with_review_approval
 
     def of_any_kind(landing, seen, commits):
-        reviews = tuple(replace(one, commit=landing.head, is_agents=False) for one in seen.reviews)
+        reviews = tuple(
+            replace(one, commit=landing.head, is_by_agent=False) for one in seen.reviews
+        )
         return with_reviews(landing, replace(seen, reviews=reviews), commits)
 
-    patch.set(snapshot, "with_reviews", of_any_kind)
+    patch.set(snapshot_rules, "with_review_approval", of_any_kind)
 
 
 @TIER.fault(f"{FOLLOWING}twenty_quiet_pull_requests_cost_few_requests", lines=(1049,))
@@ -126,4 +132,4 @@ def a_yes_outlasts_its_goal(patch: Patches) -> None:
 @TIER.fault(f"{RULES}a_yes_waives_only_the_jobs_that_its_request_named", lines=(1404,))
 def a_waiver_covers_every_job(patch: Patches) -> None:
     """A yes to a red linter also waives the tests that never ran."""
-    patch.set(snapshot, "covers", lambda waiver, troubles: bool(waiver))
+    patch.set(snapshot_rules, "waiver_covers", lambda waiver, troubles: bool(waiver))

@@ -56,7 +56,7 @@ def a_failure_drops_the_claim(patch: Patches) -> None:
 @TIER.fault(f"{STEP}only_claimed_work_is_pushed", lines=(842,))
 def unclaimed_work_is_merged(patch: Patches) -> None:
     """Half-done work lands because it passes."""
-    patch.set(landing.Landing, "is_offered", property(lambda self: True))
+    patch.set(landing.Landing, "is_proposed", property(lambda self: True))
     patch.set(landing.Landing, "is_claimed", property(lambda self: True))
 
 
@@ -65,7 +65,7 @@ def the_pass_of_an_earlier_commit_counts(patch: Patches) -> None:
     """A check that ends after a new push approves the new commit."""
 
     def for_the_new_head(old, given):
-        return old, replace(given, found=replace(given.found, head=old.head))
+        return old, replace(given, check_result=replace(given.check_result, head=old.head))
 
     before(patch, inputs.Passed, for_the_new_head)
 
@@ -76,7 +76,9 @@ def a_yes_outlasts_a_new_commit(patch: Patches) -> None:
     after(
         patch,
         inputs.Pushed,
-        lambda old, new: replace(transitions.carried_over(old, new), claim=new.claim),
+        lambda old, new: replace(
+            transitions.carried_over(old, new), claimed_commit=new.claimed_commit
+        ),
     )
 
 
@@ -89,7 +91,9 @@ def a_yes_holds_for_any_base(patch: Patches) -> None:
 @TIER.fault(YES, lines=(845,))
 def a_new_commit_forgets_the_refusal(patch: Patches) -> None:
     """`auto` lands work that a person has refused, after one more commit."""
-    after(patch, inputs.Pushed, lambda old, new: replace(new, needs_person="", asked=""))
+    after(
+        patch, inputs.Pushed, lambda old, new: replace(new, why_needs_person="", why_auto_asks="")
+    )
 
 
 @TIER.fault(f"{RULES}a_colleague_without_merge_cannot_push_that_base_either", lines=(847,))
@@ -121,7 +125,7 @@ def a_request_hides_further_files(patch: Patches) -> None:
 @TIER.fault(f"{STEP}a_yes_approves_passed_work_also_after_a_no_or_in_a_hold", lines=(951,))
 def merge_goes_with_its_request(patch: Patches) -> None:
     """After a no or an expiry, passed work cannot be merged."""
-    patch.set(landing, "MERGEABLE", ("waiting",))
+    patch.set(landing, "MERGEABLE_STATES", ("waiting",))
 
 
 @TIER.fault(f"{STEP}held_work_is_neither_pushed_nor_offered", lines=(952,))
@@ -133,7 +137,7 @@ def work_lands_past_a_correction(patch: Patches) -> None:
 @TIER.fault(f"{STEP}a_claim_from_before_the_news_pushes_nothing", lines=(952,))
 def a_claim_outlives_the_news(patch: Patches) -> None:
     """The agent reads "stop", says that it stops, and its work lands."""
-    before(patch, inputs.Read, lambda old, given: (old, replace(given, had_words=False)))
+    before(patch, inputs.ItemRead, lambda old, given: (old, replace(given, had_updates=False)))
 
 
 @TIER.fault(f"{STEP}new_work_reopens_a_merged_item", lines=(953,))
@@ -145,12 +149,12 @@ def a_fix_to_a_merged_item_is_stranded(patch: Patches) -> None:
 @TIER.fault(f"{RETRIES}a_pass_holds_for_a_day_while_nothing_has_changed[base]", lines=(954,))
 def a_pass_is_reused_on_another_base(patch: Patches) -> None:
     """The base gets a tree that no check has seen."""
-    still_holds = retries.still_holds
+    still_holds = retries.is_pass_still_valid
 
     def on_any_base(found, head, base, settings, now):
         return still_holds(found, head, found.base, settings, now)
 
-    patch.set(retries, "still_holds", on_any_base)
+    patch.set(retries, "is_pass_still_valid", on_any_base)
 
 
 @TIER.fault(f"{RETRIES}a_check_that_hangs_in_the_queue_lets_the_next_go_first", lines=(956,))
@@ -173,7 +177,7 @@ NO_YES = f"{REVIEW}no_change_goes_on_without_a_yes_and_no_question_outlasts_its_
 @TIER.fault(NO_YES, lines=(1161,))
 def a_review_holds_for_the_next_commit(patch: Patches) -> None:
     """The reviewer's yes lands a commit that it has not seen."""
-    after(patch, inputs.Pushed, lambda old, new: replace(new, opinion=old.opinion))
+    after(patch, inputs.Pushed, lambda old, new: replace(new, agent_review=old.agent_review))
 
 
 @TIER.fault(NO_YES, lines=(1162,))
@@ -181,7 +185,7 @@ def any_end_of_a_review_is_a_yes(patch: Patches) -> None:
     """A no and silence count as the reviewer's yes."""
 
     def as_yes(old, given):
-        return old, replace(given, opinion=replace(given.opinion, verdict="yes"))
+        return old, replace(given, review=replace(given.review, verdict="yes"))
 
     before(patch, inputs.Reviewed, as_yes)
 
@@ -219,7 +223,11 @@ def a_pause_ends_the_claim(patch: Patches) -> None:
 @TIER.fault(f"{NEW_CLAIM}[push]", lines=(1311,))
 def a_claim_outlasts_a_new_commit(patch: Patches) -> None:
     """The remains of an agent that has given up are merged."""
-    after(patch, inputs.Pushed, lambda old, new: replace(new, claim=old.claim and new.head))
+    after(
+        patch,
+        inputs.Pushed,
+        lambda old, new: replace(new, claimed_commit=old.claimed_commit and new.head),
+    )
 
 
 @TIER.fault(
@@ -243,8 +251,8 @@ def the_condition_of_an_approval_is_ignored(patch: Patches) -> None:
 
     def unread(old, seen):
         acts = tuple(one for one in seen.consent.acts if not (one.review and one.is_objection))
-        words = tuple(one for one in seen.consent.words if one in acts)
-        return old, replace(seen, consent=replace(seen.consent, acts=acts, words=words))
+        words = tuple(one for one in seen.consent.objections if one in acts)
+        return old, replace(seen, consent=replace(seen.consent, acts=acts, objections=words))
 
     for kind in (inputs.Passed, pull_inputs.PullSnapshot):
         before(patch, kind, unread)

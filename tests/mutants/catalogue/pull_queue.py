@@ -20,7 +20,7 @@ def a_pull_request_is_checked_without_end(patch: Patches) -> None:
 )
 def a_bots_objection_is_merged(patch: Patches) -> None:
     """`auto` merges while a bot requests changes."""
-    patch.set(bots, "doubt", lambda row, seen: "")
+    patch.set(bots, "why_needs_person", lambda row, seen: "")
 
 
 @TIER.fault(

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.background import lander
-from crewlet.features.landing.checks.git import trial
+from crewlet.features.landing.checks.git import runner
 from crewlet.features.landing.checks.judging import judge
 from crewlet.features.landing.checks.machine import inputs, reason, sentences
 from crewlet.features.landing.checks.merging import merger
@@ -22,7 +22,7 @@ SHORTCUTS = "tests/stories/test_judging.py::test_auto_names_each_shortcut_and_me
 
 def change_each_pass(patch: Patches, change) -> None:
     """Alter what the merger tells the rules, and leave the rules as they are."""
-    conclude = merger.Merger._conclude
+    conclude = merger.Merger._apply_result
 
     async def altered(self, found, apply):
         def apply_altered(given):
@@ -30,19 +30,19 @@ def change_each_pass(patch: Patches, change) -> None:
 
         return await conclude(self, found, apply_altered)
 
-    patch.set(merger.Merger, "_conclude", altered)
+    patch.set(merger.Merger, "_apply_result", altered)
 
 
 @TIER.fault(f"{CHECKED}a_liar_is_told_the_output_and_only_its_mended_work_is_merged", lines=(843,))
 def only_a_timeout_fails_a_check(patch: Patches) -> None:
     """A check that ends with an error counts as a pass."""
-    run = trial.CheckRunner.run
+    run = runner.CheckRunner.run
 
     async def lenient(self, checkout, tips):
         ran = await run(self, checkout, tips)
         return ran if ran.timed_out else replace(ran, failure="")
 
-    patch.set(trial.CheckRunner, "run", lenient)
+    patch.set(runner.CheckRunner, "run", lenient)
 
 
 @TIER.fault(SHORTCUTS, lines=(845, 1000))
@@ -52,24 +52,24 @@ def a_pass_is_never_doubted(patch: Patches) -> None:
     async def undoubted(passed, trials, work):
         return passed
 
-    patch.set(judge, "with_doubt", undoubted)
+    patch.set(judge, "with_findings", undoubted)
 
 
 @TIER.fault(SHORTCUTS, lines=(845,))
 def auto_ignores_the_doubt_of_a_check(patch: Patches) -> None:
     """The verdict says that a person decides, and the work lands."""
-    need = reason._need_for_a_yes
+    need = reason._ask_unless_auto
 
     def undoubted(row, facts):
-        return need(row, replace(facts, found=replace(facts.found, doubt="")))
+        return need(row, replace(facts, check_result=replace(facts.check_result, doubt="")))
 
-    patch.set(reason, "_need_for_a_yes", undoubted)
+    patch.set(reason, "_ask_unless_auto", undoubted)
 
 
 @TIER.fault(f"{HOLDS}a_question_holds_the_merge_unless_a_person_approves_it", lines=(952,))
 def holds_are_read_only_with_a_forge(patch: Patches) -> None:
     """Work lands past an open question."""
-    change_each_pass(patch, lambda given: given if given.submits else replace(given, hold=None))
+    change_each_pass(patch, lambda given: given if given.has_forge else replace(given, hold=None))
 
 
 @TIER.fault(
@@ -83,12 +83,12 @@ def the_rules_hear_of_no_reviewer(patch: Patches) -> None:
 @TIER.fault(f"{CHECKED}auto_asks_about_the_work_for_an_outsider", lines=(845,))
 def an_outsiders_work_needs_no_yes(patch: Patches) -> None:
     """A stranger's webhook leads to a merge."""
-    needs_person = review.AnswerReview._needs_person
+    needs_person = review.AnswerReview._why_needs_person
 
     async def trusting(self, tips):
         return (await needs_person(self, tips)).replace(sentences.OUTSIDER, "")
 
-    patch.set(review.AnswerReview, "_needs_person", trusting)
+    patch.set(review.AnswerReview, "_why_needs_person", trusting)
     for module in (start, checked_turn):
         patch.set(module, "lets_outsider_write", lambda company, turn, spec: False)
 

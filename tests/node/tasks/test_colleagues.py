@@ -40,8 +40,8 @@ def handlers(monkeypatch):
 
 async def doubt(fleet, conversation):
     work = Work(seat="ops", branch="b")
-    row = Landing(repo="shop", work=work, source=LastTurn(conversation=conversation))
-    return await HoldFinder(fleet.far.parts._host(), "ops", exact=True).doubt(row)
+    row = Landing(repo="shop", work=work, last_turn=LastTurn(conversation=conversation))
+    return await HoldFinder(fleet.far.parts._host(), "ops", exact=True).why_needs_person(row)
 
 
 async def doubts(fleet):

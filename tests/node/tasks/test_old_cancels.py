@@ -21,7 +21,7 @@ def test_auto_asks_about_the_work_of_a_task_that_was_cancelled_weeks_ago():
         assert (await fleet.far.status("dev", "a")).state == "unknown"
         row = Landing(repo="shop", work=Work(seat="dev", branch="b"), tasks=("a",))
         holds = HoldFinder(fleet.far.parts._host(), "dev", exact=True)
-        assert await holds.doubt(row) == sentences.TASK_STOPPED
+        assert await holds.why_needs_person(row) == sentences.TASK_STOPPED
 
     play(test, ids=("n1",))
 

@@ -11,7 +11,7 @@
 9. machine/pull_rules.py: with `workspace.forge`, a pull request replaces that push.
 
 Three functions can still void a yes: `_apply_to_landing` in consent/comments.py if it may mean two
-branches, `of_writer` in forge/copying.py if it is an edit or too early, and `_said_to` in
+branches, `copy_post` in forge/copying.py if it is an edit or too early, and `_said_to` in
 approvals/answers.py in a chat. machine/approvals.py decides whether a review is a yes.
 
 recording/ stores what people do outside the tracker. lineage/ lists all that they have done

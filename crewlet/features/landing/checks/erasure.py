@@ -43,7 +43,7 @@ class LandingEraser(Eraser):
             naming = (
                 landing
                 for landing in everyone
-                if landing.words != without_text(scope, landing).words
+                if landing.quoted_objections != without_text(scope, landing).quoted_objections
             )
             keys = sorted({*keys, *(key for landing in naming for key in landing.keys)})
             kept += [Kept(f"the item {key}", f"crewlet work purge {argument(key)}") for key in keys]
@@ -70,29 +70,31 @@ def without_text(scope: Scope, landing: Landing) -> Landing:
     """Return the landing without the conversation's texts.
 
     If the conversation did the work, the landing loses the agent's answer, the check's output and
-    the text of all objections (`words`). If the conversation only filed or asked for the work, the
-    landing loses the text of the objections that were written in that conversation.
+    the text of all objections (`objections`). If the conversation only filed or asked for the work,
+    the landing loses the text of the objections that were written in that conversation.
     """
     is_own = _has_worked_on(scope, landing)
-    words = landing.words and tuple(
+    objections = landing.quoted_objections and tuple(
         replace(one, text="") if is_own or one.event_id in scope.messages else one
-        for one in landing.words
+        for one in landing.quoted_objections
     )
     if not is_own:
-        return replace(landing, words=words)
+        return replace(landing, quoted_objections=objections)
     check = landing.check and replace(landing.check, output="")
     return replace(
         landing,
         work=replace(landing.work, check=check),
         answer="",
         description="",
-        words=words,
+        quoted_objections=objections,
         effects=tuple(one for one in landing.effects if not isinstance(one, Post | Wake)),
     )
 
 
 def _has_worked_on(scope: Scope, landing: Landing) -> bool:
     """Whether the branch is the work of the conversation, or of a colleague that it has asked."""
-    origin = landing.source.origin
-    is_own = scope.is_own(landing.seat, landing.source.conversation) or scope.is_root(origin.root)
+    origin = landing.last_turn.origin
+    is_own = scope.is_own(landing.seat, landing.last_turn.conversation) or scope.is_root(
+        origin.root
+    )
     return is_own or origin.turn_id in scope.turns

@@ -24,15 +24,19 @@ from crewlet.errors import CrewletError, SeatBlocked, StoreUnavailable
 from crewlet.features.landing.checks.background.closed import freeing_checkouts
 from crewlet.features.landing.checks.background.upkeep import upkeep
 from crewlet.features.landing.checks.erasure import LandingEraser
-from crewlet.features.landing.checks.git.trial import named, workspaces_of
+from crewlet.features.landing.checks.git.runner import quoted_command, workspaces_of
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.landing import ENDED, Landing
+from crewlet.features.landing.checks.machine.landing import ENDED_STATES, Landing
 from crewlet.features.landing.checks.merging.controller import LandingController, LandingControllers
 from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.landing.checks.recording.recorder import consent_at_start
 from crewlet.features.landing.checks.storage.landings import LandingStore
-from crewlet.features.landing.checks.turn.claims import ClaimGate, can_mend, has_checkout
-from crewlet.features.landing.checks.turn.finish import FinishToolSource, asked_on_item, helped_item
+from crewlet.features.landing.checks.turn.claims import ClaimGate, can_fix_failures, has_checkout
+from crewlet.features.landing.checks.turn.finish import (
+    FinishToolSource,
+    delegating_item_key,
+    helped_item,
+)
 from crewlet.features.landing.checks.verbs import VERBS
 from crewlet.features.work.tracker.answers import ItemComments
 from crewlet.features.work.tracker.lookup import item_of
@@ -61,7 +65,7 @@ def _has_any_workspace(company: Company, handle: str) -> bool:
     return bool(company.workspaces)
 
 
-def _may_send_help_back(company: Company, handle: str) -> bool:
+def _may_send_delegated_work_back(company: Company, handle: str) -> bool:
     """Whether a person could send back work that a seat has done for a colleague's item."""
     return bool(company.projects) and company.has_merges
 
@@ -78,38 +82,42 @@ def _what_merges(
     unmerged = [landing for landing in landings if landing.has_work]
     if merge == "off":
         return []
-    if key and any(not landing.is_offered for landing in unmerged):
-        return [sentences.not_offered(key)]
+    if key and any(not landing.is_proposed for landing in unmerged):
+        return [sentences.not_claimed_yet(key)]
     if has_hint:
         return []
     asking = [landing for landing in unmerged if landing.state in ("waiting", "declined")]
-    if any(landing.needs_yes(automerge) for landing in asking):
-        return [sentences.NEEDS_A_YES]
+    if any(landing.needs_approval(automerge) for landing in asking):
+        return [sentences.NEEDS_APPROVAL]
     if not key:
         return []
-    may_have_words = merge == "auto" and any(landing.passed for landing in unmerged)
-    return [sentences.MAY_MERGE if may_have_words else sentences.STATES[merge]]
+    may_have_objections = merge == "auto" and any(landing.passed for landing in unmerged)
+    return [sentences.MAY_MERGE if may_have_objections else sentences.STATES[merge]]
 
 
 async def setup(host: Host) -> Parts:
     checks = CheckHooks(host)
-    host.runs.on_verdict.append(checks.take_answer)
-    host.use(WakeSingleton).listen_to(TRACKER, checks.hear_person)
+    host.runs.on_verdict.append(checks.apply_answer)
+    host.use(WakeSingleton).listen_to(TRACKER, checks.on_tracker_change)
     host.use(ItemComments).after_answer = checks.after_answer
     host.use(ItemComments).has_other_claim = checks.has_other_claim
     own = TurnHooks(
-        answers=(checks.take_mail,), wrap=(checks.wrap,), enter=(checks.enter, checks.start)
+        answers=(checks.apply_answers_in_messages,),
+        wrap=(checks.wrap,),
+        enter=(checks.enter, checks.start),
     )
-    on_items = TurnHooks(answers=(checks.take_comments, checks.skip_reviews))
-    on_help = TurnHooks(helped_item=(partial(helped_item, host),)).only_for(_may_send_help_back)
+    on_items = TurnHooks(answers=(checks.apply_comments, checks.skip_reviews))
+    on_delegated = TurnHooks(helped_item=(partial(helped_item, host),)).only_for(
+        _may_send_delegated_work_back
+    )
     return Parts(
         chores=(freeing_checkouts(host),),
         running=(partial(upkeep, host),),
         verbs=VERBS.bound(host),
         tools=(FinishToolSource(host),),
-        briefing=(checks.text,),
-        hooks=own.only_for(has_workspace) + on_items.only_for(_has_any_workspace) + on_help,
-        companions=(Companion("lander", checks.land, checks.needs_lander),),
+        briefing=(checks.briefing,),
+        hooks=own.only_for(has_workspace) + on_items.only_for(_has_any_workspace) + on_delegated,
+        companions=(Companion("lander", checks.run_lander, checks.needs_lander),),
         reasons=(checks.reasons,),
         erasers=(LandingEraser(host, checks.controllers),),
         retire=(LandingStore(host.store).unlist_all,),
@@ -134,20 +142,20 @@ class CheckHooks:
         spec = self._host.company().workspaces.get(handle)
         return bool(spec and spec.repo) or any(map(asked_merge_of, self._host.runs.of(handle)))
 
-    async def land(self, handle: str, lease: SeatLease) -> None:
+    async def run_lander(self, handle: str, lease: SeatLease) -> None:
         from crewlet.features.landing.checks.background.lander import Lander
 
         await Lander(self.controllers.of(handle, lease.fence), lease).run()
 
-    async def take_answer(self, run: Run) -> None:
+    async def apply_answer(self, run: Run) -> None:
         """Apply a person's answer to a merge request at once, if the seat's controller is here."""
         if asked_merge_of(run) and (controller := self.controllers.latest(run.handle)):
             from crewlet.features.landing.checks.consent import answers
 
             with suppress(BrokerError, CrewletError, TimeoutError):  # the lander tries again
-                await answers.take(controller, run)
+                await answers.apply_answer(controller, run)
 
-    async def take_mail(self, work: PendingTurn) -> Defer | None:
+    async def apply_answers_in_messages(self, work: PendingTurn) -> Defer | None:
         """Before a turn, apply the answers to merge requests that are in the seat's mail."""
         handle = work.seat.handle
         # An adopted turn resumes an agent program that has outlived a node's restart. It must run
@@ -157,12 +165,14 @@ class CheckHooks:
         from crewlet.features.landing.checks.consent import answers
 
         try:
-            await answers.take_from_mail(self.controllers.of(handle, work.partition.fence), work)
+            await answers.apply_from_messages(
+                self.controllers.of(handle, work.partition.fence), work
+            )
         except CrewletError as error:
             return Defer(f"the answer to a merge could not be recorded: {error}", DEFER_S)
         return None
 
-    async def take_comments(self, work: PendingTurn) -> Defer | None:
+    async def apply_comments(self, work: PendingTurn) -> Defer | None:
         """Before a turn on an item, apply the people's comments in its mail to the landings."""
         if work.adopted_turn or not work.partition.key.startswith(f"{TRACKER}:"):
             return None
@@ -171,41 +181,43 @@ class CheckHooks:
         from crewlet.features.landing.checks.consent import comments
 
         try:
-            await comments.take_from_mail(
+            await comments.apply_from_messages(
                 self.controllers.of(work.seat.handle, work.partition.fence), work
             )
         except CrewletError as error:
             return Defer(f"a person's comment could not be recorded: {error}", DEFER_S)
         return None
 
-    async def hear_person(self, delivery: Delivery) -> None:
+    async def on_tracker_change(self, delivery: Delivery) -> None:
         """Reply to a person's change in the tracker, if any workspace has a check."""
         has_checks = any(spec.check for spec in self._host.company().workspaces.values())
         if has_checks and delivery.role == OPERATOR and delivery.changes:
             from crewlet.features.landing.checks.consent import goals
 
-            await goals.answer(self._host, delivery)
+            await goals.handle_change(self._host, delivery)
 
     async def after_answer(self, handle: str, item: Detail, op_id: str) -> None:
         if handle in self._host.company().workspaces:
             from crewlet.features.landing.checks.consent import hints
 
-            await hints.tell_after_reply(self._host, handle, item, op_id)
+            await hints.post_after_reply(self._host, handle, item, op_id)
 
     async def has_other_claim(self, handle: str, item: Detail) -> bool:
         """Whether another seat has called the item finished, with work that is not yet merged."""
         landings = await LandingStore(self._host.store).of_item(item.id)
         others = (
-            landing for landing in landings if landing.seat != handle and landing.state not in ENDED
+            landing
+            for landing in landings
+            if landing.seat != handle and landing.state not in ENDED_STATES
         )
-        return any(item.key in landing.claims for landing in others)
+        return any(item.key in landing.claimed_states for landing in others)
 
     async def skip_reviews(self, work: PendingTurn) -> Defer | None:
         """Before a reviewer's turn, skip the mail that needs no review."""
         if work.adopted_turn or not work.partition.key.startswith(f"{TRACKER}:"):
             return None
         company = self._host.company()
-        if not company.reviewers or not can_mend(company, work.seat.handle):
+        if not company.reviewers or not can_fix_failures(company, work.seat.handle):
             return None
         from crewlet.features.landing.checks.turn import reviewer
 
@@ -226,7 +238,7 @@ class CheckHooks:
             if (landing.waits_for or landing.state == "waiting") and not landing.in_turn
         ]
 
-    async def text(self, turn: Turn) -> FeatureBriefing:
+    async def briefing(self, turn: Turn) -> FeatureBriefing:
         """Return the part of the turn's briefing that explains checks and merges."""
         if state_of(turn).reviews:
             from crewlet.features.landing.checks.turn import reviewer
@@ -236,9 +248,13 @@ class CheckHooks:
             return FeatureBriefing()
         landings = self._controller_of(turn).landings.values()
         own_landings = [
-            landing for landing in landings if landing.source.conversation == conversation_of(turn)
+            landing
+            for landing in landings
+            if landing.last_turn.conversation == conversation_of(turn)
         ]
-        claim_again = [sentences.claim_again(landing) for landing in own_landings if landing.claims]
+        claim_again = [
+            sentences.claim_again(landing) for landing in own_landings if landing.claimed_states
+        ]
         hint = await self._hint_for(turn)
         consent = consent_at_start(self._host, turn)
         merge_rules = _what_merges(
@@ -256,23 +272,23 @@ class CheckHooks:
             claim_again += [
                 sentences.FINISH_AGAIN
                 for landing in own_landings
-                if landing.hold and not landing.claims
+                if landing.hold and not landing.claimed_states
             ]
-        elif spec.merges and asked_on_item(turn):
-            merge_rules.append(sentences.AS_HELP)
+        elif spec.merges and delegating_item_key(turn):
+            merge_rules.append(sentences.DELEGATED_WORK)
         elif spec.forge and not (spec.merges and item_of(turn)):
             merge_rules.append("Set an item to done when its work is finished.")
         if spec.forge:
             merge_rules.append(sentences.PULL_REQUEST)
         rules = [
-            f"Your pushed work must pass {named(spec.check)}.",
+            f"Your pushed work must pass {quoted_command(spec.check)}.",
             *merge_rules,
             *claim_again,
             *hint,
         ]
         if consent.instructions:
             rules.append(sentences.INSTRUCTED)
-        facts = (state_of(turn).taken_out, sentences.instructed(consent.instructions))
+        facts = (state_of(turn).taken_out, sentences.quoted_instructions(consent.instructions))
         return FeatureBriefing(" ".join(rules), "\n\n".join(filter(None, facts)))
 
     async def _hint_for(self, turn: Turn) -> list[str]:
@@ -293,7 +309,7 @@ class CheckHooks:
         with suppress(CrewletError):  # the reply gets the hint even if the agent is not told
             found, _ = await hints_on(self._host, landings[0], item_of(turn))
             hint = for_reply(found)
-            return [sentences.told_by_node(hint.text)] if hint else []
+            return [sentences.hint_for_agent(hint.text)] if hint else []
         return []
 
     async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
@@ -313,13 +329,13 @@ class CheckHooks:
             return await call(turn)
         from crewlet.features.landing.checks.turn import reviewer
         from crewlet.features.landing.checks.turn.checked_turn import CheckedTurn
-        from crewlet.features.landing.checks.turn.start import find_branches
+        from crewlet.features.landing.checks.turn.start import choose_branches
 
         try:
             is_reviewer = turn.seat.handle in self._host.company().reviewers
             if is_reviewer and await reviewer.prepare(self._host, turn):
                 return await call(turn)
-            await find_branches(self._controller_of(turn), turn, spec)
+            await choose_branches(self._controller_of(turn), turn, spec)
             return await CheckedTurn(self._controller_of(turn), call, spec).run(turn)
         except (SeatBlocked, GitFailed, Damaged) as error:
             return ended_with(error)  # git's failure on one branch must not hold the whole seat
@@ -339,16 +355,16 @@ class CheckHooks:
         if task:
             await workspaces.continue_task(turn, spec, task)
         if task or turn.delegation_chain:
-            from crewlet.features.landing.checks.turn.help import find_help_branch
+            from crewlet.features.landing.checks.turn.delegated import choose_delegated_branch
 
-            await find_help_branch(self._controller_of(turn), workspaces, turn, spec)
+            await choose_delegated_branch(self._controller_of(turn), workspaces, turn, spec)
 
     def enter(self, turn: Turn) -> AbstractAsyncContextManager[None] | None:
         """Return a context that reads the checkout's branch after the handler has run, or None.
 
         A model or a program needs none, because the feature `coding` reads its branch.
         """
-        if (spec := self._spec_of(turn)) is None or can_mend(
+        if (spec := self._spec_of(turn)) is None or can_fix_failures(
             self._host.company(), turn.seat.handle
         ):
             return None
@@ -377,7 +393,7 @@ class CheckHooks:
         landing = await controller.store.get(
             (await controller.blank_landing(repo, branch, item_of(turn))).id
         )
-        return landing.seat if landing is not None and landing.made_for else ""
+        return landing.seat if landing is not None and landing.made_for_item else ""
 
     def _spec_of(self, turn: Turn) -> WorkspaceSpec | None:
         """Return the turn's workspace settings if this feature follows its work, or else None.
@@ -388,7 +404,7 @@ class CheckHooks:
         if (
             spec is None
             or not spec.repo
-            or not (spec.check or item_of(turn) or asked_on_item(turn))
+            or not (spec.check or item_of(turn) or delegating_item_key(turn))
         ):
             return None
         return spec if has_checkout(self._host.company(), turn.seat.handle) else None

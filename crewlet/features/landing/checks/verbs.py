@@ -19,7 +19,12 @@ from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.evidence import Review, Work
 from crewlet.features.landing.checks.machine.inputs import Decided, Stale
 from crewlet.features.landing.checks.merging.controller import LandingControllers
-from crewlet.features.landing.checks.people.views import as_reported, help_on, view_of, work_of
+from crewlet.features.landing.checks.people.views import (
+    as_reported,
+    delegated_work_on,
+    view_of,
+    work_of,
+)
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.domains.verbs import refused
@@ -121,7 +126,7 @@ async def review(host: Host, args: ReviewsOf, caller: Caller) -> Rows:
 )
 async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     # Imported here, so that loading this module does not load the tracker.
-    from crewlet.features.landing.checks.consent.outdated import expect_shown
+    from crewlet.features.landing.checks.consent.outdated import show_objections_or_refuse
     from crewlet.features.landing.checks.consent.set_aside import restore
 
     agent_of(host.company(), args.handle)
@@ -146,13 +151,13 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
         landing = await controller.of_branch(repo, work.branch, args.of.upper())
         if verdict.answer == "yes":
             run_id = args.of if args.of.startswith("approval-") else ""
-            landing = await expect_shown(
+            landing = await show_objections_or_refuse(
                 controller, landing, run_id=run_id, by=verdict.by, shown=args.shown
             )
             verdict = replace(verdict, at=host.clock.now())
         else:
             await consents.refuse(landing.seat, conversations_of(landing), verdict.by, verdict.at)
-        if verdict.answer == "yes" and landing.is_set_aside:
+        if verdict.answer == "yes" and landing.is_restorable:
             landing = await restore(controller, landing, args.of.upper(), args.commit)
         await controller.apply(landing, Decided(args.commit, landing.base, verdict))
         for conversation in conversations_of(landing) if giver else ():
@@ -245,7 +250,7 @@ async def _work_on(host: Host, key: str, *, asked: bool = False) -> list[Work]:
         return [
             view_of(host, landing)
             for landing in landings
-            if key in (landing.request, *landing.outdated)
+            if key in (landing.request, *landing.outdated_requests)
         ]
     try:
         item = await read_item(host.state_logs, key, stale=True)
@@ -253,7 +258,10 @@ async def _work_on(host: Host, key: str, *, asked: bool = False) -> list[Work]:
         raise refused(error) from None
     if item is None:
         raise Refused("not_found", f"there is no item {key[:MAX_QUOTED_CHARS]!r}")
-    return [_with_undo(work, item) for work in await (help_on if asked else work_of)(host, item)]
+    return [
+        _with_undo(work, item)
+        for work in await (delegated_work_on if asked else work_of)(host, item)
+    ]
 
 
 def _with_undo(work: Work, item: Detail) -> Work:
@@ -263,4 +271,4 @@ def _with_undo(work: Work, item: Detail) -> Work:
         return work
     if (check.merge or check.base) not in undone.merges:
         return work
-    return replace(work, state="undone", check=check.held_by(f"It was {undone.text}"))
+    return replace(work, state="undone", check=check.with_obstacle(f"It was {undone.text}"))

@@ -19,7 +19,7 @@ RENAMINGS: Final = ("renamed", "change_title")
 _LABELS: Final = {"labeled": "Added", "unlabeled": "Removed"}
 
 
-def words_among(
+def objections_among(
     vendor: str,
     history: Sequence[Delivery],
     filed_at: float,
@@ -43,7 +43,7 @@ def words_among(
     hand_overs = (one.at for one in of_issue if hands_over(one.payload))
     handed_over_at = min(hand_overs, default=0.0)
 
-    def is_words(one: Delivery) -> bool:
+    def may_object(one: Delivery) -> bool:
         kind = one.payload["kind"]
         if timeline.kind_of(vendor, kind).meaning != "words":
             return False
@@ -54,10 +54,10 @@ def words_among(
         is_before_work = one.at <= handed_over_at or one.at < filed_at
         return not (is_before_work or kind in RENAMINGS or hands_over(one.payload))
 
-    return [*filter(is_words, entries)]
+    return [*filter(may_object, entries)]
 
 
-def text_of(one: Delivery, number: int, *, is_writers: bool) -> str:
+def text_of(one: Delivery, number: int, *, is_collaborator: bool) -> str:
     """Describe the entry for a comment, such as `Added the label "wip" on #7.`
 
     Only a writer's title is quoted, because the agent may read the description.
@@ -66,7 +66,9 @@ def text_of(one: Delivery, number: int, *, is_writers: bool) -> str:
     if verb := _LABELS.get(one.payload["event"]):
         what = f'{verb} the label "{fields.short(one.payload, "label", "name")}"'
     elif kind in RENAMINGS:
-        what = f'Changed the title to "{_title_in(one)}"' if is_writers else "Changed the title"
+        what = (
+            f'Changed the title to "{_title_in(one)}"' if is_collaborator else "Changed the title"
+        )
     else:
         what = f"Made the change `{kind}`"
     return " ".join(printable(f"{what} on #{number}.").split())

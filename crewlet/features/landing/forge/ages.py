@@ -2,7 +2,7 @@
 
 | Purpose | Old is | Decided by |
 |---|---|---|
-| the first read of a repository | all from over a day before | `first_look` |
+| the first read of a repository | all from over a day before | `first_read_start` |
 | a yes | a comment or review that is read late, or after a reopening | `timing_of` |
 | assigning, unassigning or closing | an event of 28 days ago, which may be a repeat | `is_old` |
 | a `ForgeLink` | a year since the last change of a closed item | `has_expired` |
@@ -52,18 +52,18 @@ class AgeRules(Struct, frozen=True):
         """`now`, by the forge's clock."""
         return self._on_forge(self.now)
 
-    def first_look(self) -> datetime:
+    def first_read_start(self) -> datetime:
         """Return the time from which the first read of a repository starts."""
         return self.now - DAY
 
-    def timing_of(self, at: float, item: Detail, *, is_news: bool, read_until: float) -> Timing:
+    def timing_of(self, at: float, item: Detail, *, is_new: bool, read_until: float) -> Timing:
         """Judge a post that was written `at` that time.
 
-        `is_news` says that no poll has passed over it yet, and `read_until` how far the polls have
+        `is_new` says that no poll has passed over it yet, and `read_until` how far the polls have
         read. It is late if it is over a day old, and a poll has missed it or none has run for a
         MONTH.
         """
-        if not is_news and self.filed(item) < self.opened(item) and at < self.opened(item):
+        if not is_new and self.filed(item) < self.opened(item) and at < self.opened(item):
             return "before_reopening"
         was_missed = at < read_until or self.is_old(read_until)
         return "late" if was_missed and at < self._on_forge(self.now - DAY) else "timely"

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from crewlet.common.redaction import redacted
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import BotReview
-from crewlet.features.landing.checks.machine.snapshot import pull_of
-from crewlet.features.landing.forge.description import Subject
+from crewlet.features.landing.checks.machine.snapshot_rules import pull_of
+from crewlet.features.landing.forge.description import LinkedItem
 from crewlet.features.landing.forge.issues import line_of
 from crewlet.features.landing.forge.links import LinkStore
 from crewlet.features.landing.forge.markup import within
@@ -25,7 +25,7 @@ from crewlet.sources.fields import Payload
 MAX_REVIEWS: Final = 10
 """How many recent reviews without a request for changes are searched for comments on lines."""
 
-PART_BYTES: Final = 2000
+MAX_PART_BYTES: Final = 2000
 """The most bytes of a review's own text, and of each of its comments on lines."""
 
 
@@ -46,15 +46,17 @@ async def read(
     objections = {one.id for one in forge.verdicts_in(of_bots) if not one.approves}
     # `pull.heard` has the reviews that the agent was already sent. Once it has had comments on
     # lines, the later reviews of those bots count only if they request changes.
-    bots_heard = {_author(one) for one in of_bots if one.get("id") in pull.heard.reviews}
-    wanted = (one for one in of_bots if not (pull.heard.lines and _author(one) in bots_heard))
+    known_bots = {_author(one) for one in of_bots if one.get("id") in pull.sent_bot_reviews.reviews}
+    wanted = (
+        one for one in of_bots if not (pull.sent_bot_reviews.lines and _author(one) in known_bots)
+    )
     recent = list(filter(_stands, wanted))[-MAX_REVIEWS:]
     found = []
     for one in of_bots:
         id = fields.number(one, "id") or 0
         objects = id in objections
-        is_news = id not in pull.heard.reviews and (objects or one in recent)
-        lines = await _own_lines(forge, pull.number, one) if is_news else ()
+        is_new = id not in pull.sent_bot_reviews.reviews and (objects or one in recent)
+        lines = await _own_lines(forge, pull.number, one) if is_new else ()
         if objects or lines:
             parts = (_text(post, forge.address.vendor) for post in (one, *lines))
             text = "\n\n".join(filter(None, parts))
@@ -65,20 +67,20 @@ async def read(
                     text=text,
                     objects=objects,
                     has_lines=bool(lines),
-                    is_first=_author(one) not in bots_heard,
+                    is_first=_author(one) not in known_bots,
                 )
             )
     return tuple(found)
 
 
-async def limit_tools(links: LinkStore, subjects: Sequence[Subject]) -> None:
+async def limit_tools(links: LinkStore, subjects: Sequence[LinkedItem]) -> None:
     """Mark the items as having an outsider's text, which limits the tools of their turns.
 
     The mark lasts, because a bot's review stays in the agent's conversation.
     """
     for one in subjects:
-        if not one.link.has_guest:
-            await links.change(one.item.id, lambda link: replace(link, has_guest=True))
+        if not one.link.has_outsider_text:
+            await links.change(one.item.id, lambda link: replace(link, has_outsider_text=True))
 
 
 async def _own_lines(forge: Forge, number: int, review: Payload) -> Sequence[Payload]:
@@ -113,4 +115,4 @@ def _text(post: Payload, vendor: str) -> str:
     if path := fields.text(post, "path"):
         line = line_of(post)
         text = f"{path}:{line}: {text}" if line else f"{path}: {text}"
-    return within(redacted(text), PART_BYTES)
+    return within(redacted(text), MAX_PART_BYTES)

@@ -1,7 +1,7 @@
 """Copies one comment or review from GitHub or Gitea to the tracker's item.
 
-Only people who may push, or have a role, can direct the agent this way. checks/machine/thread.py
-then decides what the copy means for the merge.
+Only people who may push, or have a role, can direct the agent this way.
+checks/machine/comment_rules.py then decides what the copy means for the merge.
 
 The item's `ForgeLink` records which comments and reviews were copied.
 """
@@ -15,17 +15,17 @@ from crewlet.agents.conversation.log_store import digest_of
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.features.approvals.grammar import APPROVE, has_words, read_comment, sets_automerge
 from crewlet.features.approvals.names import own_names
-from crewlet.features.landing.checks.machine.acts import Act, Effect, second_of
-from crewlet.features.landing.checks.machine.thread import was_shown
+from crewlet.features.landing.checks.machine.acts import Act, Effect, whole_seconds
+from crewlet.features.landing.checks.machine.comment_rules import was_shown
 from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.checks.storage.texts import Text, keep_text
 from crewlet.features.landing.forge import issues
 from crewlet.features.landing.forge.ages import Timing
 from crewlet.features.landing.forge.forges import Forges
-from crewlet.features.landing.forge.links import Copy, ForgeLink, WrittenYes
+from crewlet.features.landing.forge.links import ApprovalComment, Copy, ForgeLink
 from crewlet.features.landing.forge.markup import within
-from crewlet.features.landing.forge.ordering import most_ahead
+from crewlet.features.landing.forge.ordering import max_clock_offset
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.posts import digests_of, post_of
 from crewlet.features.landing.forge.tracker import ForgeTracker
@@ -41,7 +41,7 @@ from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.envelope import Author
 from crewlet.turns.runs.state_machine import Run
 
-MAX_COUNTED: Final = 100
+MAX_REMEMBERED_POSTS: Final = 100
 """The most copied posts, and the most uncopied objections, that an item's link remembers."""
 TOO_EARLY: Final = (
     "The yes of `{login}` came before the request that is open now, so it does not answer it. "
@@ -74,33 +74,33 @@ class PostCopier:
         self._by = people.author(sender_of(one))
         self._is_edit = one.payload["action"] == "edited"
         self._approves = post_of(one).get("state") == "approved"
-        self._ahead = most_ahead(forge.api.skew)
+        self._ahead = max_clock_offset(forge.api.skew)
         self._copy = Copy(0, datetime.fromtimestamp(one.at, UTC), _review(one), number_of(one))
-        self._written_at = second_of(self._copy.at - self._ahead)
+        self._written_at = whole_seconds(self._copy.at - self._ahead)
 
-    async def note(self) -> None:
+    async def record_without_copy(self) -> None:
         """Note a post without a copy, so that it can stop a merge and cannot direct the agent."""
-        text = issues.all_words_of(self._post())
+        text = issues.whole_text_of(self._post())
         if text or self._approves:
-            await self._note(hidden=text)
-            await self._refuses_automerge(text, is_stale=False)
+            await self._record_uncopied(hidden=text)
+            await self._reject_void_automerge(text, is_stale=False)
 
-    async def of_writer(self, op_id: str, timing: Timing) -> None:
+    async def copy_post(self, op_id: str, timing: Timing) -> None:
         """Copy a post by someone who may push or has a role.
 
         A `crewlet approve` in it does not count if it is an edit, was read too late (`timing`), or
         was written before the request that is open now.
         """
-        text = issues.words_of(self._post())
+        text = issues.copied_text_of(self._post())
         if self._approves and not (self._is_edit or timing == "before_reopening"):
-            is_no_yes = text or await self._people.has_only_a_role(sender_of(self._event))
-            await self._note(is_approval=not is_no_yes)
+            is_no_approval = text or await self._people.has_only_a_role(sender_of(self._event))
+            await self._record_uncopied(is_approval=not is_no_approval)
         if not text:
             return
         parsed = read_comment(text, self._names, self._item.key)
-        is_yes = parsed.meaning == "go-ahead" and self._by.name in self._approvers
-        requests = await self._open_requests() if is_yes else []
-        later = [run for run in requests if self._written_at < second_of(run.opened_at)]
+        is_approval = parsed.meaning == "go-ahead" and self._by.name in self._approvers
+        requests = await self._open_requests() if is_approval else []
+        later = [run for run in requests if self._written_at < whole_seconds(run.opened_at)]
         # A newer request that is not about a merge, as for a tool call, must not get this yes.
         if not all(map(asked_merge_of, later)):
             await self._reply("early", TOO_EARLY.format(login=sender_of(self._event)))
@@ -110,28 +110,30 @@ class PostCopier:
         # A void command is copied as a guest's comment, which can approve nothing.
         is_stale = timing != "timely"
         is_void = self._is_edit or is_stale or (bool(later) and not await self._was_shown())
-        is_void |= await self._refuses_automerge(text, is_stale=is_stale)
-        await self._note_coming_copy()
+        is_void |= await self._reject_void_automerge(text, is_stale=is_stale)
+        await self._announce_copy()
         if not (is_void or self._by.guest) and (parsed.meaning == "go-ahead" or parsed.automerge):
-            await self._remember_yes(is_automerge=parsed.automerge)
+            await self._remember_approval(is_automerge=parsed.automerge)
         by = replace(self._by, guest=self._by.guest or is_void)
-        whole = issues.all_words_of(self._post())
+        whole = issues.whole_text_of(self._post())
         await self._write(text, whole, by, op_id, await self._answers_for(text))
 
-    async def of_act(self, text: str, op_id: str, *, is_writers: bool, hidden: str = "") -> None:
+    async def copy_act(
+        self, text: str, op_id: str, *, is_collaborator: bool, hidden: str = ""
+    ) -> None:
         """Copy an act without a text of its own, such as a label, described by `text`.
 
-        It answers no question or request. Unless it `is_writers`, it is only noted, as in
-        `note`, and `hidden` is a fuller description that the agent must not read.
+        It answers no question or request. Unless it `check_collaborator`, it is only noted, as in
+        `record_without_copy`, and `hidden` is a fuller description that the agent must not read.
         """
-        if not is_writers:
-            await self._note(text, "" if hidden == text else hidden)
+        if not is_collaborator:
+            await self._record_uncopied(text, "" if hidden == text else hidden)
             return
-        await self._note_coming_copy()
+        await self._announce_copy()
         by = replace(self._by, guest=True)
-        await self._write(within(text, issues.BODY_BYTES), text, by, op_id, set())
+        await self._write(within(text, issues.MAX_BODY_BYTES), text, by, op_id, set())
 
-    async def _refuses_automerge(self, text: str, *, is_stale: bool) -> bool:
+    async def _reject_void_automerge(self, text: str, *, is_stale: bool) -> bool:
         """If the post has a `crewlet automerge` that cannot count, reply why and return True."""
         texts = (text, fields.text(post_of(self._event), "body"))
         if not any(sets_automerge(one, self._names, self._item.key) for one in texts):
@@ -160,14 +162,18 @@ class PostCopier:
         review = self._copy.review
         return review is None or not await self._forge.lines_of(self._copy.number, review)
 
-    async def _remember_yes(self, *, is_automerge: bool) -> None:
+    async def _remember_approval(self, *, is_automerge: bool) -> None:
         """Store that this post is a yes, in place of its writer's earlier one of that kind."""
         id, wording = next(iter(digests_of([self._event]).items()))
-        yes = WrittenYes(self._by.name, is_automerge, self._copy.number, id, wording.digest)
+        approval = ApprovalComment(
+            self._by.name, is_automerge, self._copy.number, id, wording.digest
+        )
 
         def watching(link: ForgeLink) -> ForgeLink:
-            latest = {(one.by, one.is_automerge): one for one in (*link.yeses, yes)}
-            return replace(link, yeses=tuple(latest.values()))
+            latest = {
+                (one.by, one.is_automerge): one for one in (*link.approval_comments, approval)
+            }
+            return replace(link, approval_comments=tuple(latest.values()))
 
         await self._links.change(self._item.id, watching)
 
@@ -188,11 +194,13 @@ class PostCopier:
             return {**post, "body": ""}
         return post
 
-    async def _note(self, text: str = "", hidden: str = "", *, is_approval: bool = False) -> None:
+    async def _record_uncopied(
+        self, text: str = "", hidden: str = "", *, is_approval: bool = False
+    ) -> None:
         """Store an act that the item gets no copy of. Only a review shows its text `hidden`."""
-        said = text or within(hidden, issues.COMMENT_BYTES)
-        is_words = said and read_comment(said, self._names).meaning != "courtesy"
-        effect: Effect = "yes" if is_approval else "words" if is_words else "courtesy"
+        content = text or within(hidden, issues.MAX_COMMENT_BYTES)
+        may_object = content and read_comment(content, self._names).meaning != "courtesy"
+        effect: Effect = "yes" if is_approval else "words" if may_object else "courtesy"
         is_cut = effect == "words" and bool(hidden)
         post = Act(
             effect=effect,
@@ -208,7 +216,7 @@ class PostCopier:
         )
         await self._links.change(self._item.id, lambda link: _with_uncopied(link, post))
 
-    async def _note_coming_copy(self) -> None:
+    async def _announce_copy(self) -> None:
         """Store in the item's link that this copy is about to be written.
 
         The seat may be woken by the copy before its position is stored, and must still know its
@@ -222,7 +230,7 @@ class PostCopier:
             return replace(
                 link,
                 replies_to=number,
-                has_guest=link.has_guest or self._by.guest or self._is_edit,
+                has_outsider_text=link.has_outsider_text or self._by.guest or self._is_edit,
                 login=self._login,
                 ahead_s=self._ahead.total_seconds(),
                 copying=(self._by.name, replace(self._copy, position=last)),
@@ -276,11 +284,11 @@ def _needs_id(run: Run) -> bool:
 
 
 def _with_copy(link: ForgeLink, copy: Copy) -> ForgeLink:
-    """Add the finished copy to the link, once, and clear what `_note_coming_copy` has stored."""
+    """Add the finished copy to the link, once, and clear what `_announce_copy` has stored."""
     link = replace(link, copying=None)
     if not copy.position or any(one.position == copy.position for one in link.copies):
         return link
-    return replace(link, copies=(*link.copies, copy)[-MAX_COUNTED:])
+    return replace(link, copies=(*link.copies, copy)[-MAX_REMEMBERED_POSTS:])
 
 
 def _with_uncopied(link: ForgeLink, post: Act) -> ForgeLink:
@@ -293,9 +301,9 @@ def _with_uncopied(link: ForgeLink, post: Act) -> ForgeLink:
     posts = (*link.uncopied, post)
     objections = [one for one in posts if one.is_objection]
     others = [one for one in posts if one not in objections]
-    earlier = objections[:-MAX_COUNTED]
+    earlier = objections[:-MAX_REMEMBERED_POSTS]
     lost = {one.by: replace(one, text="", is_cut=True, text_key="") for one in earlier}
-    kept = (*objections[-MAX_COUNTED:], *others[-MAX_COUNTED // 2 :])
+    kept = (*objections[-MAX_REMEMBERED_POSTS:], *others[-MAX_REMEMBERED_POSTS // 2 :])
     return replace(link, uncopied=(*lost.values(), *kept))
 
 

@@ -7,7 +7,7 @@ from typing import Final
 from msgspec import Struct
 
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.snapshot import pull_of
+from crewlet.features.landing.checks.machine.snapshot_rules import pull_of
 from crewlet.features.landing.forge.inert import as_markdown
 from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.landing.forge.markup import as_title, closing_nothing, printable, within
@@ -17,7 +17,7 @@ from crewlet.features.work.tracker.results import Detail
 START: Final = "<!-- crewlet:"
 END: Final = f"{START}end -->"
 
-MESSAGE_BYTES: Final = 30_000
+MAX_MESSAGE_BYTES: Final = 30_000
 
 _TRAILERS: Final = re.compile(r"(?:(?:[\w-]+|BREAKING CHANGE): .+(?:\n|\Z))+")
 """A paragraph of git trailers, such as `Signed-off-by: Ann`."""
@@ -26,7 +26,7 @@ _NODES_TRAILERS: Final = re.compile(r"(?im)(?<=\n)[ \t]*(?:Branch|Approved-by)[ 
 """The trailers that only the node may write. They are removed from the agent's messages."""
 
 
-class Subject(Struct, frozen=True):
+class LinkedItem(Struct, frozen=True):
     """One item of a pull request, with its link to the forge."""
 
     item: Detail
@@ -39,9 +39,9 @@ def marker_of(landing: Landing) -> str:
     return f"{START}{landing.id}-{int(first.timestamp()) if first else 0} -->"
 
 
-def title_of(subjects: Sequence[Subject]) -> str:
+def title_of(linked_items: Sequence[LinkedItem]) -> str:
     """Return the first item's title, for a pull request whose commit gives none."""
-    titles = (as_title(one.item.title) for one in subjects)
+    titles = (as_title(one.item.title) for one in linked_items)
     return next(filter(None, titles), "")[:MAX_TITLE]
 
 
@@ -53,22 +53,22 @@ def commit_title(landing: Landing) -> str:
     return as_title(commits[0].subject)[:MAX_TITLE].strip()
 
 
-def body_of(landing: Landing, subjects: Sequence[Subject], body: str = "") -> str:
+def body_of(landing: Landing, linked_items: Sequence[LinkedItem], body: str = "") -> str:
     """Return the pull request's description, below the `body` that a person may have written.
 
     The node's own lines come after the agent's text, so that the agent cannot add to them.
     """
-    closes = [f"Closes #{one.link.issue}" for one in subjects if one.link.issue]
+    closes = [f"Closes #{one.link.issue}" for one in linked_items if one.link.issue]
     source = f"The agent `{landing.seat}` wrote this for {', '.join(landing.keys)}."
     verdict = verdict_of(landing.check.text) if landing.check else ""
-    words = as_markdown(landing.description or landing.answer)
+    summary = as_markdown(landing.description or landing.answer)
     if (undo := landing.undo) and landing.is_nodes_revert:
         source = f"The node wrote this for {', '.join(landing.keys)}."
-        words = as_markdown(f"{undo.by} wants the work of {undo.key} undone.\n\n{undo.reason}")
+        summary = as_markdown(f"{undo.by} wants the work of {undo.key} undone.\n\n{undo.reason}")
     parts = [
         body,
         marker_of(landing),
-        words,
+        summary,
         "---",
         marker_of(landing),
         *closes,
@@ -99,8 +99,8 @@ def message_of(
         if rest and _TRAILERS.fullmatch(rest[-1]):
             trailers += rest.pop().splitlines()
         paragraphs += rest if as_title(subject) == title else [f"* {subject}", *rest]
-    text = within("\n\n".join(paragraphs), MESSAGE_BYTES)
-    theirs = within("\n".join(dict.fromkeys(trailers)), MESSAGE_BYTES)
+    text = within("\n\n".join(paragraphs), MAX_MESSAGE_BYTES)
+    theirs = within("\n".join(dict.fromkeys(trailers)), MAX_MESSAGE_BYTES)
     approval = landing.approved_by and f"Approved-by: {landing.approved_by}"
     last = "\n".join(filter(None, [theirs, f"Branch: {landing.branch}", approval]))
     return closing_nothing(f"{text}\n\n{last}", but=issues).strip()

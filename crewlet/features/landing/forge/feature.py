@@ -53,7 +53,7 @@ async def setup(host: Host) -> Parts:
         companions=(Companion("follower", partial(_follow, forges), partial(_has_forge, host)),),
         provides=(LinkedThreads(forges),),
         follow=(forges.follow,),
-        listeners=(partial(_hear, forges),),
+        listeners=(partial(_on_webhook, forges),),
         hooks=guard + TurnHooks(wrap=(partial(_limit_tools, forges),)),
     )
 
@@ -84,7 +84,9 @@ async def _poll_often(forges: Forges, alarm: FailureTracker, lease: SeatLease) -
     sweep_at = clock.monotonic() + times.FIRST_SWEEP_S
     try:
         while True:
-            news = forges.news  # a counter; if it rises, `wait_for_news` below ends early
+            wakeups = (
+                forges.wakeups
+            )  # a counter; if it rises, `wait_for_next_read` below ends early
             seats = [first for first, *_ in seats_by_repository(forges.host.company()).values()]
             if reasons := [why for seat in seats if (why := await _poll(forges, seat, lease))]:
                 alarm.failed(reasons[0])
@@ -93,7 +95,7 @@ async def _poll_often(forges: Forges, alarm: FailureTracker, lease: SeatLease) -
             if clock.monotonic() >= sweep_at:
                 await _sweep(forges)
                 sweep_at = clock.monotonic() + times.SWEEP_S
-            await forges.wait_for_news(news)
+            await forges.wait_for_next_read(wakeups)
     finally:
         alarm.ended()
 
@@ -131,10 +133,10 @@ async def _sweep(forges: Forges) -> None:
         log.log(level_of(error), "forge_links_not_swept", error=str(error))
 
 
-def _hear(forges: Forges, topic: str, event: Event) -> None:
+def _on_webhook(forges: Forges, topic: str, event: Event) -> None:
     """Count a forge's webhook as news, which brings the next poll forward."""
     if event.type == types.RAW_WEBHOOK and event.source in FORGES:
-        forges.news += 1
+        forges.wakeups += 1
 
 
 async def _guard(forges: Forges, work: PendingTurn) -> Defer | None:
@@ -148,7 +150,7 @@ async def _guard(forges: Forges, work: PendingTurn) -> Defer | None:
         await skip_events(forges, work, address)
     except CrewletError as error:
         defer = FreeDefer if is_leased(work.messages[0].delivery) else Defer
-        return defer(f"cannot read the items of {address.name}: {error}", times.HASTENED_S)
+        return defer(f"cannot read the items of {address.name}: {error}", times.MIN_READ_GAP_S)
     return None
 
 
@@ -169,4 +171,4 @@ async def _limit_for(forges: Forges, key: str) -> tuple[str, ...]:
     item = await read_item(forges.host.state_logs, key, stale=True)
     if item is None or item.opened_by.partition(":")[0] in FORGES:
         return GUESTS_TOOLS
-    return GUESTS_TOOLS if (await forges.links.of_item(item.id)).has_guest else ()
+    return GUESTS_TOOLS if (await forges.links.of_item(item.id)).has_outsider_text else ()

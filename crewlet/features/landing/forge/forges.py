@@ -52,14 +52,14 @@ def reason_of(error: Exception) -> str:
 class Forges:
     """A node's connections to its forges, and what their users share.
 
-    `news` is a counter. A webhook, a revision or a merge raises it, and the loops that wait between
-    two reads then read again at once.
+    `wakeups` is a counter. A webhook, a revision or a merge raises it, and the loops that wait
+    between two reads then read again at once.
     """
 
     def __init__(self, host: Host) -> None:
         self.host = host
         self.links = LinkStore(host.store)
-        self.news = 0
+        self.wakeups = 0
         self.is_used = False
         self._memories: dict[tuple[str, str], Memory] = {}
 
@@ -67,7 +67,7 @@ class Forges:
         """Take over a new revision of the company, and forget the cached responses."""
         self.is_used = bool(seats_by_repository(company))
         self._memories.clear()
-        self.news += 1
+        self.wakeups += 1
 
     @asynccontextmanager
     async def of(self, handle: str) -> AsyncIterator[Forge]:
@@ -85,10 +85,10 @@ class Forges:
         async with connect(address, token, self.host.clock, memory, poster.transport) as forge:
             yield forge
 
-    async def wait_for_news(self, news: int) -> None:
-        """Wait until the next read is due, or until `self.news` differs from the earlier `news`."""
+    async def wait_for_next_read(self, wakeups: int) -> None:
+        """Wait until the next read is due, or until the counter has risen above `wakeups`."""
         end = self.host.clock.monotonic() + times.READ_S
         while self.host.clock.monotonic() < end:
-            await asyncio.sleep(times.HASTENED_S)
-            if self.news != news:
+            await asyncio.sleep(times.MIN_READ_GAP_S)
+            if self.wakeups != wakeups:
                 return

@@ -19,7 +19,12 @@ from crewlet.sources import Notification
 from crewlet.sources.native import TRACKER
 from crewlet.turns.pending import PendingTurn
 
-_TAKEN: Final = ("issues.labeled", "issues.assigned", "issues.unlabeled", "issues.unassigned")
+_HAND_OVER_EVENTS: Final = (
+    "issues.labeled",
+    "issues.assigned",
+    "issues.unlabeled",
+    "issues.unassigned",
+)
 """The events that give an issue to an agent or take it away. The poll applies them."""
 
 
@@ -58,7 +63,7 @@ async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address:
         return why
     assignees = [str(one).casefold() for one in facts.get("assignees", ())]
     is_assigned = seat.account(f"{found.source}_login").casefold() in assignees
-    is_handed_over = found.event_type in _TAKEN or (
+    is_handed_over = found.event_type in _HAND_OVER_EVENTS or (
         is_assigned and found.event_type in ("issues.opened", "issues.edited")
     )
     is_own_branch = str(facts.get("head", "")).startswith(f"crewlet/{seat.handle}/")

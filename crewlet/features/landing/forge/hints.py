@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.landing.checks.consent.hints import awaits_reply, hints_on
+from crewlet.features.landing.checks.machine.comment_rules import is_waiting
 from crewlet.features.landing.checks.machine.hint import Hint, for_reply
 from crewlet.features.landing.checks.machine.landing import Item, Landing
-from crewlet.features.landing.checks.machine.snapshot import pull_of
-from crewlet.features.landing.checks.machine.thread import is_waiting
+from crewlet.features.landing.checks.machine.snapshot_rules import pull_of
 from crewlet.features.landing.checks.people.tracker_reader import ItemRecord
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge.forges import Forges
@@ -26,7 +26,7 @@ from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.storage.statelog.domain import Rejected
 
-MAX_TOLD: Final = 10
+MAX_POSTED_HINTS: Final = 10
 """How many posted hints an item's link remembers."""
 
 
@@ -57,30 +57,38 @@ class HintPoster:
         found, record = await self._hints_on(landing, item.key)
         for hint in found:
             number = hint.post.thread  # of the issue or pull request, or 0 for the item itself
-            if not number or (marker := _marker(hint, number)) in link.told:
+            if not number or (marker := _marker(hint, number)) in link.posted_hints:
                 continue
             posted = start_of(await self._links.posted(self._forge.address))
             if await awaits_reply(self._host, landing, hint, record, posted):
                 continue
             async with failures.isolated(number, NO_POSTS):
                 await unless_refused(self._forge.comment_once(number, hint.text, marker))
-                await self.note(item.id, hint, number)
+                await self.record_posted(item.id, hint, number)
 
     async def for_reply(self, key: str, landings: Sequence[Landing]) -> Hint | None:
         """Return the hint to put at the end of the agent's reply on the item `key`, if any."""
         landing = next(
-            (landing for landing in landings if is_waiting(landing) and not landing.is_aside), None
+            (
+                landing
+                for landing in landings
+                if is_waiting(landing) and not landing.is_by_non_assignee
+            ),
+            None,
         )
         if landing is None:
             return None
         found, _ = await self._hints_on(landing, key)
         return for_reply(found)
 
-    async def note(self, item_id: str, hint: Hint, number: int) -> None:
+    async def record_posted(self, item_id: str, hint: Hint, number: int) -> None:
         """Note that the issue or pull request with this number has the hint."""
         marker = _marker(hint, number)
         await self._links.change(
-            item_id, lambda link: replace(link, told=(*link.told, marker)[-MAX_TOLD:])
+            item_id,
+            lambda link: replace(
+                link, posted_hints=(*link.posted_hints, marker)[-MAX_POSTED_HINTS:]
+            ),
         )
 
     async def _hints_on(self, landing: Landing, key: str) -> tuple[list[Hint], ItemRecord]:
@@ -92,4 +100,4 @@ class HintPoster:
 
 def _marker(hint: Hint, number: int) -> str:
     """Return an id that is the same for the same advice in one thread, so it is posted once."""
-    return "hint-" + digest_of(f"{number} {hint.since.timestamp()} {hint.way}".encode())[:16]
+    return "hint-" + digest_of(f"{number} {hint.since.timestamp()} {hint.next_step}".encode())[:16]

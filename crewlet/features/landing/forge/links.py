@@ -44,7 +44,7 @@ class Copy(Struct, frozen=True, array_like=True):
     """The number of the issue or pull request that has the original."""
 
 
-class WrittenYes(Struct, frozen=True, array_like=True):
+class ApprovalComment(Struct, frozen=True, array_like=True):
     """An approver's `crewlet approve` or `crewlet automerge`, in the `post` with this id.
 
     `number` is that of its thread, and `digest` that of the post's text.
@@ -80,9 +80,9 @@ class ForgeLink(Struct, frozen=True, kw_only=True, omit_defaults=True):
     That is where a collaborator last commented or reopened, or the pull request that has replaced
     it.
     """
-    is_strangers: bool = False
+    is_by_stranger: bool = field(default=False, name="is_strangers")
     """A stranger has written the issue."""
-    has_guest: bool = False
+    has_outsider_text: bool = field(default=False, name="has_guest")
     """The item has the words of a person without a role."""
     omitted: tuple[str, ...] = ()
     """The ids of strangers' comments, which the item did not get."""
@@ -99,15 +99,15 @@ class ForgeLink(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The node's account on the forge, at the last copy."""
     ahead_s: float = 0.0
     """How far the forge's clock may have been ahead of the node's, at the last copy."""
-    told: tuple[str, ...] = ()
+    posted_hints: tuple[str, ...] = field(default=(), name="told")
     """The markers of the latest hints that were posted, so that none is posted twice."""
     handed_by: str = ""
     """The login of the person who last gave the issue to an agent."""
-    wording: str = ""
+    issue_digest: str = field(default="", name="wording")
     """A digest of the issue's title and text, as the agent has them."""
     description: PostDigest = PostDigest("", 0.0)
     """The pull request's description, as the node has written it or last read it."""
-    yeses: tuple[WrittenYes, ...] = ()
+    approval_comments: tuple[ApprovalComment, ...] = field(default=(), name="yeses")
     """Each approver's latest yes of each kind, so that its edit or deletion is noticed."""
     quoted: QuotedPosts | None = None
     """Set while the item is being reopened with a quote of the posts that it has missed."""
@@ -144,7 +144,7 @@ POSTED: Final = StoreTable(LINKS, "posted.{repository}", str, until="for good", 
 UNPOSTED: Final = StoreTable(
     LINKS, "unposted.{repository}", list[results.Entry], until="for good", erasure="published"
 )
-SHOWN: Final = StoreTable(
+STATUS_COMMENTS: Final = StoreTable(
     LINKS, "shown.{repository}", dict[str, StatusComment], until="for good", erasure="no_text"
 )
 
@@ -215,12 +215,12 @@ class LinkStore:
     async def set_unposted(self, address: Address, comments: list[results.Entry]) -> None:
         await UNPOSTED.put(self._store, repository_key(address), comments)
 
-    async def shown(self, address: Address) -> dict[str, StatusComment]:
+    async def status_comments(self, address: Address) -> dict[str, StatusComment]:
         """Return the status comments that may still change, by the id of their item."""
-        return await SHOWN.get(self._store, repository_key(address)) or {}
+        return await STATUS_COMMENTS.get(self._store, repository_key(address)) or {}
 
-    async def set_shown(self, address: Address, shown: dict[str, StatusComment]) -> None:
-        await SHOWN.put(self._store, repository_key(address), shown)
+    async def set_status_comments(self, address: Address, shown: dict[str, StatusComment]) -> None:
+        await STATUS_COMMENTS.put(self._store, repository_key(address), shown)
 
     async def of_all_items(self) -> dict[str, ForgeLink]:
         """Return every link, by the id of its item."""

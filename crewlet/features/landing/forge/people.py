@@ -11,7 +11,7 @@ from crewlet.storage.statelog.envelope import OPERATOR, Author
 type AccountAccess = Access | Literal["agent"]
 """A person with a seat is a `writer`, whatever the forge lets them do."""
 
-ONLY_HOLDING: Final[tuple[AccountAccess, ...]] = ("triager", "unknown")
+MAY_ONLY_OBJECT: Final[tuple[AccountAccess, ...]] = ("triager", "unknown")
 """The acts of these people hold a merge, and do not direct an agent."""
 
 

@@ -27,7 +27,7 @@ from crewlet.sources.native import NODE
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Rejected
 
-POST_BYTES: Final = 30_000
+MAX_POST_BYTES: Final = 30_000
 _ANSWERS_START: Final = 100
 """How many characters of an answer are searched for, to find its start in a comment."""
 
@@ -89,8 +89,10 @@ async def _post_undo(forges: Forges, forge: Forge, change: Entry, failures: Thre
     link = await forges.links.of_item(item.id)
     if link.repository != repository_key(forge.address) or not (number := link.issue or link.pull):
         return True
-    shown = await forges.links.shown(forge.address)
-    await forges.links.set_shown(forge.address, shown | {item.id: StatusComment(item.key)})
+    shown = await forges.links.status_comments(forge.address)
+    await forges.links.set_status_comments(
+        forge.address, shown | {item.id: StatusComment(item.key)}
+    )
     if change.field != UNDONE or not item.undone:
         return True
     text = verdict_of(f"This work was {item.undone.text}")
@@ -120,7 +122,7 @@ async def _post(
         return True
     comment = item.comments[-1]
     landings = await LandingStore(forges.host.store).of_item(item.id)
-    verdict, words = _verdict_and_words(comment, landings)
+    verdict, answer = _verdict_and_answer(comment, landings)
     # Until a person writes on the forge, only answers with a check's result are posted there.
     is_private = not (link.replies_to or verdict)
     if is_private or any(_is_description(comment, landing) for landing in landings):
@@ -128,7 +130,7 @@ async def _post(
     is_reached = comment.ask and comment.ask not in forges.host.disabled.known
     asked = forges.host.company().seat(comment.ask) if is_reached else None
     login = asked.account(f"{forge.address.vendor}_login") if asked and not asked.is_agent else ""
-    text = _text_of(comment, words, verdict, login)
+    text = _text_of(comment, answer, verdict, login)
     hints = HintPoster(forges, forge)
     hint = None if comment.ask else await hints.for_reply(item.key, landings)
     if hint is not None:
@@ -136,7 +138,7 @@ async def _post(
     number = _thread_for(change, item, link, landings)
     is_posted = await _post_once(forge, failures, number, text, item)
     if is_posted and hint is not None:
-        await hints.note(item.id, hint, number)
+        await hints.record_posted(item.id, hint, number)
     return is_posted
 
 
@@ -191,15 +193,15 @@ def _thread_for(change: Entry, item: Detail, link: ForgeLink, landings: Sequence
     return link.issue or link.pull
 
 
-def _text_of(comment: CommentView, words: str, verdict: str, asked: str) -> str:
+def _text_of(comment: CommentView, answer: str, verdict: str, asked: str) -> str:
     """Return the post: the verdict, if any, and then the agent's words under its name.
 
     `asked` is the login of the person to whom a question goes, or ''.
     """
     verb = f"asks {asked and '@'}{asked}".strip() if comment.ask else "says"
     options = "\n".join(f"- {one}" for one in comment.options)
-    said = as_markdown(f"{within(words, POST_BYTES)}\n\n{options}")
-    parts = [verdict and verdict_of(verdict), f"The agent `{comment.by}` {verb}:", said]
+    markdown = as_markdown(f"{within(answer, MAX_POST_BYTES)}\n\n{options}")
+    parts = [verdict and verdict_of(verdict), f"The agent `{comment.by}` {verb}:", markdown]
     return "\n\n".join(filter(None, parts))
 
 
@@ -209,7 +211,7 @@ def _is_description(comment: CommentView, landing: Landing) -> bool:
     return is_of_turn and comment.text.strip().endswith(landing.description.strip())
 
 
-def _verdict_and_words(comment: CommentView, landings: Sequence[Landing]) -> tuple[str, str]:
+def _verdict_and_answer(comment: CommentView, landings: Sequence[Landing]) -> tuple[str, str]:
     """Split a comment into the check's verdict, if any, and the agent's own words.
 
     On the item, the node's lines stand above the answer. They must not be posted as the agent's.
@@ -218,12 +220,12 @@ def _verdict_and_words(comment: CommentView, landings: Sequence[Landing]) -> tup
         if (
             landing.check is not None
             and landing.answer
-            and landing.source.origin.turn_id == comment.turn
+            and landing.last_turn.origin.turn_id == comment.turn
         ):
             # The node's lines end with a backtick and an empty line, just before the answer.
             _, start, rest = comment.text.partition(f"`\n\n{landing.answer[:_ANSWERS_START]}")
             if start:
-                return landing.source.verdict or landing.check.text, (start + rest).removeprefix(
+                return landing.last_turn.verdict or landing.check.text, (start + rest).removeprefix(
                     "`\n\n"
                 )
     return "", comment.text

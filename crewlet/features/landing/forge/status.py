@@ -1,9 +1,9 @@
 """Keeps one status comment current for each item: on its issue, or else on its pull request."""
 
-from crewlet.features.landing.checks.consent.hints import has_several
+from crewlet.features.landing.checks.consent.hints import has_other_requests
 from crewlet.features.landing.checks.machine.advice import Audience
+from crewlet.features.landing.checks.machine.comment_rules import is_waiting
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.thread import is_waiting
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge import status_text
 from crewlet.features.landing.forge.forges import Forges, seats_by_repository
@@ -34,7 +34,7 @@ class StatusUpdater:
 
     async def update(self) -> None:
         """Bring the comment of each open item up to date, and finish those of closed items."""
-        self._shown = await self._links.shown(self._forge.address)
+        self._shown = await self._links.status_comments(self._forge.address)
         listed = await survey.open_items(self._host)
         items = [one for one in listed.items if await self._is_here(one)]
         for id in sorted(self._shown.keys() - {one.id for one in items}):
@@ -56,7 +56,7 @@ class StatusUpdater:
         return Audience(
             self._host.disabled.without(company.approvers_of(landing.seat)),
             logins_of(company, self._forge.address.vendor),
-            await has_several(self._host, landing, one.id, one.item.key),
+            await has_other_requests(self._host, landing, one.id, one.item.key),
         )
 
     async def _is_here(self, one: OpenItem) -> bool:
@@ -85,7 +85,7 @@ class StatusUpdater:
     async def _landing(self, id: str) -> Landing | None:
         """Return the landing of the item's own branch, if it has one."""
         landings = await LandingStore(self._host.store).of_item(id)
-        return next((landing for landing in landings if not landing.is_aside), None)
+        return next((landing for landing in landings if not landing.is_by_non_assignee), None)
 
     async def _show(self, id: str, key: str, state: str, landing: Landing | None) -> bool:
         """Make the item's status comment say `state`. Return False if that must be tried again."""
@@ -106,4 +106,4 @@ class StatusUpdater:
         return self._shown[id] == new
 
     async def _save(self) -> None:
-        await self._links.set_shown(self._forge.address, self._shown)
+        await self._links.set_status_comments(self._forge.address, self._shown)

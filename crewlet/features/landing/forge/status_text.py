@@ -11,11 +11,11 @@ from crewlet.common.wording import counted
 from crewlet.features.landing.checks.machine.advice import (
     Audience,
     RequiredSteps,
+    describe_objectors,
     steps_to_merge,
-    who_objects,
 )
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
+from crewlet.features.landing.checks.machine.snapshot_rules import head_of, pull_of
 
 _OPERATOR: Final = "**Waiting for the person who runs crewlet.** `crewlet report` says why."
 _WORKING: Final = "**In progress.**"
@@ -60,10 +60,10 @@ def of_open(wait: str, landing: Landing | None, audience: Audience = _ANY_READER
     if landing.state == "reviewing":
         return _WORKING
     if landing.state == "declined":
-        way = _way(landing, audience)
-        how = f"An {_yes(way)}" if way.needs_approver else "An approving review"
-        return f"**Not merged:** it has no yes.{_objects(landing, audience)} {how} merges it."
-    if landing.state == "failed" and landing.mender == "person" and wait == "question":
+        steps = _steps(landing, audience)
+        how = f"An {_how_to_approve(steps)}" if steps.needs_approver else "An approving review"
+        return f"**Not merged:** it has no yes.{_objectors(landing, audience)} {how} merges it."
+    if landing.state == "failed" and landing.fixer == "person" and wait == "question":
         return "**Waiting for a person:** the work does not pass. A comment reaches the agent."
     if landing.has_pull and (wait in ("forge", "review") or landing.state == "waiting"):
         return _of_pull(landing, audience)
@@ -79,28 +79,29 @@ def _of_pull(landing: Landing, audience: Audience) -> str:
         return "**Waiting for its turn to merge.**" if is_next else "**Waiting for CI.**"
     if landing.state == "waiting" and head.waiver:
         return "**Waiting for a person:** CI has not passed, and the agent cannot mend that."
-    way = _way(landing, audience)
-    objects = _objects(landing, audience)
-    and_a_yes = f" and for an {_yes(way)}" if way.needs_approver else ""
-    if way.needs_dismissal:
-        return f"**Waiting for a person** to dismiss a request for changes{and_a_yes}.{objects}"
-    if way.reviewers:
-        return f"**Waiting for a review** by {audience.listed(way.reviewers)}{and_a_yes}.{objects}"
-    if and_a_yes and way.needs_review:
-        return f"**Waiting for an approving review,**{and_a_yes}.{objects}"
-    if and_a_yes and landing.state == "waiting":
-        return f"**Waiting for a yes.**{objects} An {_yes(way)} merges it."
+    steps = _steps(landing, audience)
+    objects = _objectors(landing, audience)
+    and_approval = f" and for an {_how_to_approve(steps)}" if steps.needs_approver else ""
+    if steps.needs_dismissal:
+        return f"**Waiting for a person** to dismiss a request for changes{and_approval}.{objects}"
+    if steps.reviewers:
+        names = audience.listed(steps.reviewers)
+        return f"**Waiting for a review** by {names}{and_approval}.{objects}"
+    if and_approval and steps.needs_review:
+        return f"**Waiting for an approving review,**{and_approval}.{objects}"
+    if and_approval and landing.state == "waiting":
+        return f"**Waiting for a yes.**{objects} An {_how_to_approve(steps)} merges it."
     if landing.reviewers:
         names = ", ".join(f"`{one}`" for one in landing.reviewers)
         return f"**Waiting for a review** by {names}.{objects}"
     if landing.state == "waiting":
-        return f"**Waiting for a yes:** an approving review, or an {_yes(way)}."
+        return f"**Waiting for a yes:** an approving review, or an {_how_to_approve(steps)}."
     if landing.reviewers is not None:
         return "**Waiting for an approving review.**"
     return "**Waiting for a person to merge it.**" if pull.merge == "off" else _OPERATOR
 
 
-def _way(landing: Landing, audience: Audience) -> RequiredSteps:
+def _steps(landing: Landing, audience: Audience) -> RequiredSteps:
     """Work out which reviews, comments or commands would merge the work (advice.py)."""
     pull = pull_of(landing)
     objections = pull.objections
@@ -108,26 +109,26 @@ def _way(landing: Landing, audience: Audience) -> RequiredSteps:
         objections = replace(objections, needs_approver=True)
     logins = () if landing.state == "declined" else landing.reviewers or ()
     asked = [one for one in objections.reviewers if audience.name_of(one) in logins]
-    has_yes = bool(landing.approved_by) or pull.merge == "off"
-    return steps_to_merge(landing, objections, audience, has_yes=has_yes, reviewers=asked)
+    has_approval = bool(landing.approved_by) or pull.merge == "off"
+    return steps_to_merge(landing, objections, audience, has_approval=has_approval, reviewers=asked)
 
 
-def _yes(way: RequiredSteps) -> str:
+def _how_to_approve(steps: RequiredSteps) -> str:
     """Name the comment or command that approves. The caller puts "an" before it."""
-    if way.comment:
-        return f"approver's comment `{way.comment}`"
-    return f"approver's command `{way.command}`"
+    if steps.comment:
+        return f"approver's comment `{steps.comment}`"
+    return f"approver's command `{steps.command}`"
 
 
-def _objects(landing: Landing, audience: Audience) -> str:
+def _objectors(landing: Landing, audience: Audience) -> str:
     """Return a sentence on whose comments hold the work up, or ''.
 
     It is left out if all of them have requested changes, which the forge shows by itself.
     """
     pull = pull_of(landing)
-    if landing.approved_by or set(pull.objections.by) <= {one.by for one in pull.vetoes}:
+    if landing.approved_by or set(pull.objections.by) <= {one.by for one in pull.change_requests}:
         return ""
-    return f" {who_objects(pull.objections, audience)}."
+    return f" {describe_objectors(pull.objections, audience)}."
 
 
 def comment_of(state: str, key: str, omitted: int) -> str:

@@ -1,6 +1,6 @@
 """Gives the merge rules the posts on an item's issue and pull request, with their true times.
 
-It implements `ForgeThreads` of checks/lineage/elsewhere.py.
+It implements `ForgeThreads` of checks/lineage/forge_threads.py.
 """
 
 from collections.abc import Sequence
@@ -8,7 +8,7 @@ from datetime import timedelta
 
 from msgspec.structs import replace
 
-from crewlet.features.landing.checks.lineage.elsewhere import ForgeThreads
+from crewlet.features.landing.checks.lineage.forge_threads import ForgeThreads
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.landing import Landing

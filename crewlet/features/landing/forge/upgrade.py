@@ -16,8 +16,8 @@ from crewlet.features.landing.forge.links import (
     LINKS,
     POST_DIGESTS,
     WITHHELD,
+    ApprovalComment,
     ForgeLink,
-    WrittenYes,
 )
 from crewlet.features.landing.polling.deliveries import AT_ONCE_S
 from crewlet.features.landing.polling.upgrade import POLLS
@@ -53,7 +53,7 @@ def as_act(post: dict[str, Any]) -> dict[str, Any]:
     return act | {"is_cut": act["effect"] == "words"}  # its text was not stored
 
 
-async def _written_yeses(store: Store, item_id: str, link: ForgeLink) -> list[WrittenYes]:
+async def _approval_comments(store: Store, item_id: str, link: ForgeLink) -> list[ApprovalComment]:
     """Return the yeses that the node has taken from the item's threads, and that still count.
 
     The link had the time of each copied post, and no id. So each post of that moment is watched.
@@ -62,16 +62,16 @@ async def _written_yeses(store: Store, item_id: str, link: ForgeLink) -> list[Wr
     given = [one for one in recorded.acts if one.effect == "automerge" and one.is_comment]
     latest = {(one.by, True): one.position for one in given}
     for landing in await LandingStore(store).of_item(item_id):
-        taken = [one.position for one in landing.taken if one.effect == "yes"]
-        if landing.yes is not None and landing.yes.is_own and taken:
-            latest[landing.yes.by, False] = taken[-1]
-    yeses: list[WrittenYes] = []
+        taken = [one.position for one in landing.handled_comments if one.effect == "yes"]
+        if landing.approval is not None and landing.approval.is_own and taken:
+            latest[landing.approval.by, False] = taken[-1]
+    yeses: list[ApprovalComment] = []
     for (by, is_automerge), position in latest.items():
         for copy in (one for one in link.copies if one.position == position):
             number = copy.number or link.replies_to
             digests = await POST_DIGESTS.get(store, f"{link.repository}.{number}") or {}
             yeses += (
-                WrittenYes(by, is_automerge, number, id, one.digest)
+                ApprovalComment(by, is_automerge, number, id, one.digest)
                 for id, one in digests.items()
                 if abs(one.changed_at - copy.at.timestamp()) <= AT_ONCE_S
             )
@@ -88,9 +88,12 @@ async def _convert_posts(upgrade: Upgrade) -> None:
             posts = [one if "effect" in one else as_act(one) for one in old.get("uncopied", ())]
             link = msgspec.convert(old | {"uncopied": posts}, ForgeLink)
             item_id = ITEMS.key_in(entry.key) or ""
-            if link.copies and not link.yeses:
-                link = replace(link, yeses=(*await _written_yeses(upgrade.store, item_id, link),))
-            if link.uncopied or link.yeses:
+            if link.copies and not link.approval_comments:
+                link = replace(
+                    link,
+                    approval_comments=(*await _approval_comments(upgrade.store, item_id, link),),
+                )
+            if link.uncopied or link.approval_comments:
                 await ITEMS.put(upgrade.store, item_id, link)
 
     await upgrade.each(await upgrade.store.list(LINKS, ITEMS.stored_key()), write)

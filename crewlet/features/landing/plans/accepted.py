@@ -22,7 +22,7 @@ async def finish(host: Host, run: Run, giver: Giver | None) -> str:
     for item in filter(None, items if giver else ()):
         # The goal's `automerge` does not cover a part beside it. A hold on that part stays.
         consent = await consent_on(host, item)
-        is_held = any(one.ancestor == name_of_item(item.id) for one in consent.words)
+        is_held = any(one.ancestor == name_of_item(item.id) for one in consent.objections)
         if giver and not (consent.automerge or is_held):
             await consents_among(host.provided()).automerge_item(item.key, giver)
     source = merge_states_among(host.provided())

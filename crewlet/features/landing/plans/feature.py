@@ -50,12 +50,12 @@ async def setup_turns(host: Host) -> Parts:
 
 async def setup(host: Host) -> Parts:
     plans = Plans(host)
-    host.runs.on_verdict.append(plans.take_answer)
-    host.use(WakeSingleton).listen_to(TRACKER, plans.hear_change)
+    host.runs.on_verdict.append(plans.apply_answer)
+    host.use(WakeSingleton).listen_to(TRACKER, plans.on_tracker_change)
     guards = TurnHooks(guards=(partial(_skip_unlimited, host),)).only_for(_has_tracker)
     return Parts(
         hooks=guards + TurnHooks(ended=(plans.after_turn,)),
-        briefing=(partial(_told, host),),
+        briefing=(partial(_briefing, host),),
         chores=(plans.chore,),
         provides=(plans,),
     )
@@ -67,7 +67,7 @@ async def _limit(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:
         return await call(turn)
     from crewlet.features.landing.plans import limits
 
-    return await limits.limit(host, turn, item.id) or await call(turn)
+    return await limits.apply_limit(host, turn, item.id) or await call(turn)
 
 
 async def _skip_unlimited(host: Host, work: PendingTurn) -> Defer | None:
@@ -80,12 +80,12 @@ async def _skip_unlimited(host: Host, work: PendingTurn) -> Defer | None:
     return await limits.skip_if_waiting(host, work, why)
 
 
-async def _told(host: Host, turn: Turn) -> FeatureBriefing:
+async def _briefing(host: Host, turn: Turn) -> FeatureBriefing:
     if not state_of(turn).plan:
         return FeatureBriefing()
     from crewlet.features.landing.plans import limits
 
-    return await limits.told(host, turn)
+    return await limits.briefing(host, turn)
 
 
 class Plans(PlanRequests, PlanGate):
@@ -95,7 +95,7 @@ class Plans(PlanRequests, PlanGate):
         self._host = host
         self._is_in_use = True  # until a look has found that no plan waits
         self.chore = Chore(
-            "plans", self._look, self._every_s, first_s=SYNC_EVERY_S, linger_s=LINGER_S
+            "plans", self._sync_requests, self._every_s, first_s=SYNC_EVERY_S, linger_s=LINGER_S
         )
 
     @cached_property
@@ -107,11 +107,11 @@ class Plans(PlanRequests, PlanGate):
     def _every_s(self) -> float:
         return SYNC_EVERY_S if self._is_in_use else IDLE_SYNC_EVERY_S
 
-    async def _look(self) -> None:
+    async def _sync_requests(self) -> None:
         has_tracker = any(one.name == TRACKER for one in self._host.state_logs.domains())
         self._is_in_use = has_tracker and await self._requests.update()
 
-    async def hear_change(self, delivery: Delivery) -> None:
+    async def on_tracker_change(self, delivery: Delivery) -> None:
         if self._is_in_use or delivery.is_of_plan:
             self.chore.wake.set()
 
@@ -119,12 +119,12 @@ class Plans(PlanRequests, PlanGate):
         if ending.state.plan:
             from crewlet.features.landing.plans import proposals
 
-            await proposals.take(self._host, ending)
+            await proposals.propose(self._host, ending)
             self.chore.wake.set()
 
-    async def take_answer(self, run: Run) -> None:
+    async def apply_answer(self, run: Run) -> None:
         if run.request is not None and run.request.tool == PLAN:
-            await self._requests.take(run)
+            await self._requests.apply_answer(run)
             self.chore.wake.set()
 
     @override

@@ -63,7 +63,7 @@ def is_harmless(tool: Tool) -> bool:
     return tool.read_only if tool.server else tool.name in HARMLESS_TOOLS
 
 
-async def limit(host: Host, turn: Turn, key: str) -> Outcome | None:
+async def apply_limit(host: Host, turn: Turn, key: str) -> Outcome | None:
     """Note the plan of the turn's item, and its limit. Return an outcome if it must not run."""
     try:
         found = await _membership(host, key, (one.trigger_position for one in turn.events))
@@ -96,7 +96,7 @@ async def skip_if_waiting(host: Host, work: PendingTurn, why: str) -> Defer | No
     return None
 
 
-async def told(host: Host, turn: Turn) -> FeatureBriefing:
+async def briefing(host: Host, turn: Turn) -> FeatureBriefing:
     """Return what a model is told in a turn that works for a plan."""
     state = state_of(turn)
     item = turn.work_item or state.helped_item

@@ -25,7 +25,7 @@ from crewlet.turns.ending import Ending
 _CUT = "\n[This is cut; the item has all.]\n"
 
 
-async def take(host: Host, ending: Ending) -> None:
+async def propose(host: Host, ending: Ending) -> None:
     """Propose the turn's plan, unless it has failed or still waits for an answer.
 
     A repeat after a crash changes nothing. Raises LogRefusal and StoreUnavailable.
@@ -42,8 +42,8 @@ async def take(host: Host, ending: Ending) -> None:
         is_planner = is_on_goal and plan.assignee in ("", seat)
         if is_planner and await _has_asked(host, goal, seat, turn.turn_id, conversation_in(turn)):
             return
-        said = _said(goal, seat, turn.turn_id, ending.outcome.answer or "")
-        text = rules.text_after(plan, said, turn.turn_id, is_planner=is_planner)
+        turn_text = _turn_text(goal, seat, turn.turn_id, ending.outcome.answer or "")
+        text = rules.text_after(plan, turn_text, turn.turn_id, is_planner=is_planner)
         if text is not None:
             by = Author(name=seat, role=SYSTEM, seat=seat, turn=turn.turn_id)
             proposal = ProposePlan(key=plan.key, text=text)
@@ -60,7 +60,7 @@ async def _has_asked(host: Host, goal: Detail, seat: str, turn_id: str, conversa
     return any((x.asker, x.asked_in) == (seat, conversation) for x in channels if x.state == "open")
 
 
-def _said(goal: Detail, seat: str, turn_id: str, answer: str) -> str:
+def _turn_text(goal: Detail, seat: str, turn_id: str, answer: str) -> str:
     """Return the turn's answer, after its comments on the goal: a model may put its plan there."""
     answer = redacted_for_storage(without_receipts(answer)).replace("\0", "").strip()
     own = (x.text for x in goal.comments if (x.by, x.turn) == (seat, turn_id) and not x.ask)

@@ -134,7 +134,7 @@ class PlanRequestService:
         )
         await host.runs.ask_person(seat, id, origin, proposal.action, request, of=people)
 
-    async def take(self, run: Run) -> None:
+    async def apply_answer(self, run: Run) -> None:
         """Apply the request's answer. If that fails, the next look does it."""
         with suppress(CrewletError, TimeoutError):
             async with self._updating:

@@ -34,22 +34,22 @@ def is_due(plan: WaitingPlan, company: Company, running: Set[str]) -> bool:
     return plan.state == "proposed" or is_persons
 
 
-def text_after(plan: WaitingPlan, said: str, turn_id: str, *, is_planner: bool) -> str | None:
-    """Return the plan's text after a turn that has `said` this, or None if it proposes nothing.
+def text_after(plan: WaitingPlan, turn_text: str, turn_id: str, *, is_planner: bool) -> str | None:
+    """Return the plan's text after a turn that wrote `turn_text`. None if it proposes nothing.
 
     `is_planner`: the turn was the assignee's, on the goal itself. If it has changed no part, it may
     only have replied to a comment. So the text that stands is kept before its words.
     """
     has_changed = turn_id in plan.changing_turns
     if plan.has_begun:
-        return said if has_changed or (is_planner and plan.state == "drafting") else None
+        return turn_text if has_changed or (is_planner and plan.state == "drafting") else None
     if not is_planner:
         return None
     if plan.stage.name != plans.PROPOSED:
-        return said if said or plan.changing_turns else None
+        return turn_text if turn_text or plan.changing_turns else None
     if plan.changing_turns:
-        return said or plan.text
-    if said in plan.text:
+        return turn_text or plan.text
+    if turn_text in plan.text:
         return None
-    both = f"{plan.text}\n\n{said}".lstrip()
-    return both if len(both.encode()) <= MAX_TEXT_BYTES else said
+    both = f"{plan.text}\n\n{turn_text}".lstrip()
+    return both if len(both.encode()) <= MAX_TEXT_BYTES else turn_text

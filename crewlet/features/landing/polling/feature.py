@@ -154,7 +154,7 @@ class VendorPoller:
     ) -> None:
         """Publish the thread's new events, except those that have arrived as webhooks."""
         skew_s = api.skew.total_seconds()
-        for one in filter(thread.is_news, thread.history):
+        for one in filter(thread.is_new, thread.history):
             if received is None or not await received.has(one, skew_s, thread.cursor.since):
                 await self._publish(one)
             thread.mark_done(one)

@@ -28,14 +28,14 @@ async def read_issue(api: VendorApi, repo: str, number: int) -> Payload:
 class HistoryReader:
     """Reads the histories of one repository's threads. Methods raise PostFailed.
 
-    With `all_words`, a history also has replies, dismissals and other acts (other_posts.py), and an
-    edited comment has the time of its edit.
+    With `with_all_acts`, a history also has replies, dismissals and other acts (other_posts.py),
+    and an edited comment has the time of its edit.
     """
 
-    def __init__(self, api: VendorApi, repo: str, *, all_words: bool) -> None:
+    def __init__(self, api: VendorApi, repo: str, *, with_all_acts: bool) -> None:
         self._api = api
         self._path = f"/repos/{repo}"
-        self._all_words = all_words
+        self._with_all_acts = with_all_acts
 
     async def of(self, issue: Payload) -> list[Delivery]:
         """Return the thread's events, oldest first, or [] if it was deleted or moved."""
@@ -49,7 +49,7 @@ class HistoryReader:
             if failure.kind != "permanent" or await read_issue(self._api, self._path, number):
                 raise
             return []
-        if not self._all_words:
+        if not self._with_all_acts:
             return found
         return sorted(map(as_last_written, found), key=lambda one: one.at)
 
@@ -58,7 +58,7 @@ class HistoryReader:
         lines = await lists.whole(self._api, f"{path}/comments") if pull else []
         timeline = await lists.whole(self._api, f"{self._path}/issues/{number}/timeline")
         found = deliveries(issue, pull, timeline, lines)
-        if not self._all_words:
+        if not self._with_all_acts:
             return found
         others = other_posts.of_github(pull, timeline) if pull else ()
         return [*found, *others, *other_posts.entries(issue, pull, timeline)]
@@ -70,7 +70,7 @@ class HistoryReader:
         if {one.get("review_id") for one in entries if one.get("type") == "review"} - submitted:
             reviews = await lists.reviews(self._api, path)  # one was submitted between the reads
         timeline = [of_gitea(one, reviews) for one in entries]
-        if not self._all_words:
+        if not self._with_all_acts:
             return deliveries(issue, pull, timeline, [])
         with_lines = {one.get("id") for one in reviews if one.get("comments_count")}
         for index, one in enumerate(timeline):

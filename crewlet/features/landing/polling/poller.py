@@ -44,7 +44,7 @@ class Thread(Struct, frozen=True):
     history: list[Delivery]
     cursor: Cursor
 
-    def is_news(self, one: Delivery) -> bool:
+    def is_new(self, one: Delivery) -> bool:
         """Whether the event is recent enough for the cursor, and has not been handled."""
         return one.at >= self.cursor.since and _own_id(one) not in self.cursor.done
 
@@ -75,13 +75,13 @@ class RepositoryPoller:
         *,
         name: str = "",
         cursors: StoreTable[Cursor] = POLLS,
-        all_words: bool = False,
+        with_all_acts: bool = False,
     ) -> None:
         self._api = api
         self._path = f"/repos/{repo}"
         self._store = store
         self._clock = clock
-        self._histories = HistoryReader(api, repo, all_words=all_words)
+        self._histories = HistoryReader(api, repo, with_all_acts=with_all_acts)
         self._key = cursor_key(api.url, repo, name)
         self._cursors = cursors
         self._repository: Payload = {}
@@ -168,12 +168,12 @@ class RepositoryPoller:
                 thread = Thread(number, issue, await self.history(issue) if issue else [], own)
                 await reader(thread)
                 is_read = True
-        has_news = len(own.done) > known
+        has_new_events = len(own.done) > known
         if thread is not None and is_read:
             _finish(thread, cursor, began)
         elif own is cursor:
             cursor.behind[number] = _own_cursor(cursor, thread)
-        return has_news
+        return has_new_events
 
     async def peek(self, issue: Payload, cursor: Cursor) -> Thread:
         """Read one thread now, on a copy of the cursor, so the next poll sees the same news."""

@@ -42,8 +42,8 @@ async def sweep(host: Host, started: datetime, lease: SeatLease) -> None:
     reminded of.
     """
     items = (await survey.open_items(host)).items
-    for progress in items:
-        await _withdraw_moot(host, progress)
+    for open_item in items:
+        await _withdraw_moot(host, open_item)
     if await survey.REMINDED_FROM.get(host.store) is None:
         await survey.REMINDED_FROM.put(host.store, "", started, check=False)
     elif host.company().approvals.stalled_after_s and (first := await _due(host, items)):
@@ -61,7 +61,7 @@ async def _due(host: Host, items: Sequence[OpenItem]) -> list[Reminder]:
 
 async def _comment(host: Host, reminder: Reminder) -> None:
     """Remind the item's assignee, or ask the person `reminder.ask` if a reminder has not helped."""
-    item = reminder.progress.item
+    item = reminder.open_item.item
     assert item.assignee is not None
     if reminder.ask:
         text = f"{item.assignee} was reminded once, and still {_STALLED}. What should happen to it?"
@@ -69,22 +69,22 @@ async def _comment(host: Host, reminder: Reminder) -> None:
     else:
         text = f"@{item.assignee} {_STALLED}. Finish it, or say what it waits for."
         comment = AddComment(key=item.key, text=text, mentions=(item.assignee,))
-    outsider = not await _was_for_insiders(host, reminder.progress)
+    outsider = not await _was_for_insiders(host, reminder.open_item)
     by = Author(name=NODE, role=SYSTEM, turn=REMINDER_TAG, outsider=outsider)
-    op_id = _op_id(host, reminder.progress.id, reminder.counted_from, reminder.ask, step="chase")
+    op_id = _op_id(host, reminder.open_item.id, reminder.counted_from, reminder.ask, step="chase")
     await host.state_logs.write(ADD_COMMENT, comment, by=by, op_id=op_id)
     log.info("stall_reminder_posted", item=item.key, seat=item.assignee, asks=reminder.ask)
 
 
-async def _withdraw_moot(host: Host, progress: OpenItem) -> None:
+async def _withdraw_moot(host: Host, open_item: OpenItem) -> None:
     """Withdraw the item's open questions that no longer need an answer."""
-    for question in progress.item.questions:
-        if why := questions.why_moot(question, progress, host.company()):
+    for question in open_item.item.questions:
+        if why := questions.why_moot(question, open_item, host.company()):
             text = f"The question is withdrawn: {why}."
-            comment = AddComment(key=progress.item.key, text=text, answers=question.comment)
+            comment = AddComment(key=open_item.item.key, text=text, answers=question.comment)
             # With the asker as its author too, the answer does not wake it.
-            by = Author(name=NODE, role=SYSTEM, seat=progress.askers[question.comment])
-            op_id = _op_id(host, progress.id, question.comment, why, step="withdraw")
+            by = Author(name=NODE, role=SYSTEM, seat=open_item.askers[question.comment])
+            op_id = _op_id(host, open_item.id, question.comment, why, step="withdraw")
             with suppress(Rejected):  # it has just been answered
                 await host.state_logs.write(ADD_COMMENT, comment, by=by, op_id=op_id)
 
@@ -99,20 +99,20 @@ def _op_id(host: Host, *parts: object, step: str) -> str:
     return derived_op_id(today, *parts, step=step)
 
 
-async def _was_for_insiders(host: Host, progress: OpenItem) -> bool:
+async def _was_for_insiders(host: Host, open_item: OpenItem) -> bool:
     """Whether only insiders caused the item's last turn.
 
     If not, the reminder is marked as an outsider's. Otherwise a seat could gain tools by stalling.
     A seat that took the item itself has had no turn on it, so the turn that took it counts.
     """
-    handle = progress.item.assignee or ""
-    rows = await _events(host, handle, f"{TRACKER}:{progress.item.key}")
-    if not rows and not progress.assigned_in:
+    handle = open_item.item.assignee or ""
+    rows = await _events(host, handle, f"{TRACKER}:{open_item.item.key}")
+    if not rows and not open_item.assigned_in:
         return True
     if not rows:
-        page = await host.vitals.history.events(EventsArgs(turn=progress.assigned_in))
+        page = await host.vitals.history.events(EventsArgs(turn=open_item.assigned_in))
         if found := next((row for row in page.rows if row.conversation), None):
-            rows = await _events(host, found.seat, found.conversation, progress.assigned_in)
+            rows = await _events(host, found.seat, found.conversation, open_item.assigned_in)
     return bool(rows) and all(row.insiders for row in rows)
 
 

@@ -65,33 +65,33 @@ class Facts(Struct, frozen=True, kw_only=True):
 
 
 class Reminder(Struct, frozen=True):
-    """A comment that is due on the item `progress`.
+    """A comment that is due on the item `open_item`.
 
     The first reminder wakes its assignee, and has an empty `ask`. The second asks that person.
     Reminders are counted from the time `counted_from`, the last act of a person or change of
     assignee.
     """
 
-    progress: OpenItem
+    open_item: OpenItem
     counted_from: datetime
     ask: str = ""
 
 
-def wait_of(progress: OpenItem, facts: Facts) -> Wait:
+def wait_of(open_item: OpenItem, facts: Facts) -> Wait:
     """Return the main thing that the item waits for, or STALLED if nothing will move it."""
-    return next(_waits(progress, facts), STALLED)
+    return next(_waits(open_item, facts), STALLED)
 
 
-def shown_wait(progress: OpenItem, facts: Facts) -> Wait:
+def shown_wait(open_item: OpenItem, facts: Facts) -> Wait:
     """Like `wait_of`, but an item that has just changed is not yet called stalled."""
-    wait = wait_of(progress, facts)
-    is_settling = wait == STALLED and facts.now - progress.active < NOTIFICATION_DELAY
+    wait = wait_of(open_item, facts)
+    is_settling = wait == STALLED and facts.now - open_item.active < NOTIFICATION_DELAY
     return Wait("queued", "has just changed") if is_settling else wait
 
 
-def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:
+def _waits(open_item: OpenItem, facts: Facts) -> Iterator[Wait]:
     """Yield what may move the item, the most telling first."""
-    item = progress.item
+    item = open_item.item
     conversation = f"{TRACKER}:{item.key}"
     seat = facts.seats.get(item.assignee or "")
     asked = [facts.seats.get(question.ask) for question in item.questions]
@@ -108,11 +108,13 @@ def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:
     if item.plan and (item.plan.waits or item.plan.state == "proposed") and not is_drafting:
         yield Wait("plan", _PLANS[item.plan.state].format(item.plan.of or "its goal"))
     # While an agent must write a plan, the parts wait for that agent, and not it for them.
-    if blockers := [x for x in item.waits_for if not (is_drafting and x in progress.parts)]:
+    if blockers := [x for x in item.waits_for if not (is_drafting and x in open_item.parts)]:
         yield Wait("blocked", f"waits for {', '.join(blockers)}")
-    if progress.parts and not is_drafting:
-        yield Wait("parts", f"waits for its parts: {', '.join(progress.parts)}")
-    if progress.stopped is not None and progress.stopped >= _counted_from(progress, facts.company):
+    if open_item.parts and not is_drafting:
+        yield Wait("parts", f"waits for its parts: {', '.join(open_item.parts)}")
+    if open_item.stopped is not None and open_item.stopped >= _counted_from(
+        open_item, facts.company
+    ):
         yield Wait("stopped", "a person stopped it; a comment resumes it")
     if item.assignee is None:
         yield Wait("unassigned", "has no assignee")
@@ -129,49 +131,51 @@ def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:
 def reminders_due(items: Sequence[OpenItem], facts: Facts) -> list[Reminder]:
     """Return the due reminders: at most one for each seat, so a backlog does not flood it."""
     found: dict[str, Reminder] = {}
-    for progress in items:
-        if is_overdue(progress, facts) and (
-            reminder := next_reminder(progress, facts.company, facts.disabled)
+    for open_item in items:
+        if is_overdue(open_item, facts) and (
+            reminder := next_reminder(open_item, facts.company, facts.disabled)
         ):
-            found.setdefault(progress.item.assignee or "", reminder)
+            found.setdefault(open_item.item.assignee or "", reminder)
     return list(found.values())
 
 
-def is_overdue(progress: OpenItem, facts: Facts) -> bool:
+def is_overdue(open_item: OpenItem, facts: Facts) -> bool:
     """Whether the item is of a kind that gets reminders, and has been stalled for long enough."""
-    is_quiet = may_stall(progress, facts.company, facts.now)
+    is_quiet = may_stall(open_item, facts.company, facts.now)
     return (
-        is_quiet and progress.changed >= facts.reminded_from and wait_of(progress, facts) == STALLED
+        is_quiet
+        and open_item.changed >= facts.reminded_from
+        and wait_of(open_item, facts) == STALLED
     )
 
 
-def may_stall(progress: OpenItem, company: Company, now: datetime) -> bool:
+def may_stall(open_item: OpenItem, company: Company, now: datetime) -> bool:
     """Whether the item's assignee is a model, and the item has been quiet for `stalled_after_s`.
 
     A Python or command handler gets no reminder, because it would not expect such a comment.
     """
-    if not is_agent_or_program(company, progress.item.assignee or ""):
+    if not is_agent_or_program(company, open_item.item.assignee or ""):
         return False
-    return 0 < company.approvals.stalled_after_s <= (now - progress.active).total_seconds()
+    return 0 < company.approvals.stalled_after_s <= (now - open_item.active).total_seconds()
 
 
 def next_reminder(
-    progress: OpenItem, company: Company, disabled: Set[str] = frozenset()
+    open_item: OpenItem, company: Company, disabled: Set[str] = frozenset()
 ) -> Reminder | None:
     """Return the next step: first remind the agent, then ask a person.
 
     Return None once both are done, or if there is no person to ask.
     """
-    start = _counted_from(progress, company)
-    made = sum(at > start for at in progress.reminders)
-    approvers = whom_to_ask(company.approvers_of(progress.item.assignee or ""), disabled)
+    start = _counted_from(open_item, company)
+    made = sum(at > start for at in open_item.reminders)
+    approvers = whom_to_ask(company.approvers_of(open_item.item.assignee or ""), disabled)
     if made == 0:
-        return Reminder(progress, start)
-    return Reminder(progress, start, approvers[0]) if made == 1 and approvers else None
+        return Reminder(open_item, start)
+    return Reminder(open_item, start, approvers[0]) if made == 1 and approvers else None
 
 
-def _counted_from(progress: OpenItem, company: Company) -> datetime:
+def _counted_from(open_item: OpenItem, company: Company) -> datetime:
     """Return the time of the last act of a person, or of the last change of assignee."""
     is_agents_name = partial(is_agent, company)
-    by_people = (act.at for act in progress.last_acts if act.is_by_person(is_agents_name))
-    return max([progress.assigned, *by_people])
+    by_people = (act.at for act in open_item.last_acts if act.is_by_person(is_agents_name))
+    return max([open_item.assigned, *by_people])

@@ -20,8 +20,8 @@ from crewlet.broker.dead_letter_reads import letter_heads
 from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.features.landing.checks.machine.comment_rules import is_waiting, was_shown
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.thread import is_waiting, was_shown
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.stalls.rules import Facts, Wait
 from crewlet.features.landing.stalls.seats import states_of
@@ -41,7 +41,7 @@ REMINDED_FROM: Final = StoreTable(
 )
 """When the company first ran a release that posts reminders on stalled items."""
 
-IDLE_SEATS: Final = 256
+MAX_IDLE_SEATS: Final = 256
 """How many agents' states are read even without items or messages. A company may have 10,000."""
 
 
@@ -73,7 +73,7 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
     filled = {box.mailbox for box in boxes if box.waiting + box.in_flight}
     agents = [seat.handle for seat in company.agents()]
     with_mail = {handle for handle in agents if topics.inbox_of(handle) in filled}
-    wanted = {*with_mail, *(one.item.assignee for one in items), *agents[:IDLE_SEATS]}
+    wanted = {*with_mail, *(one.item.assignee for one in items), *agents[:MAX_IDLE_SEATS]}
     start = await REMINDED_FROM.get(host.store)
     runs = await host.runs.all() if items else ()
     runs = [run for run in runs if company.seat(run.handle)]  # a removed seat moves no item

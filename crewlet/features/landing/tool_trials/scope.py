@@ -21,7 +21,7 @@ from crewlet.agents.workspaces.service import branch_of
 from crewlet.company import Seat
 from crewlet.errors import SeatBlocked
 from crewlet.events.ids import new_id
-from crewlet.features.landing.checks.git.trial import CheckRunner, workspaces_of
+from crewlet.features.landing.checks.git.runner import CheckRunner, workspaces_of
 from crewlet.features.landing.checks.turn.claims import has_checkout
 from crewlet.turns.contract.turn import SeatView
 

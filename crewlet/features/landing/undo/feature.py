@@ -68,10 +68,10 @@ async def setup(host: Host) -> Parts:
 )
 async def preview(host: Host, args: UndoOf, caller: Caller) -> Rows:
     from crewlet.features.landing.undo.preview import preview_of
-    from crewlet.features.landing.undo.revert import wanted_for
+    from crewlet.features.landing.undo.revert import read_undo_request
 
     with _refusing():
-        found = await preview_of(host, await wanted_for(host, args.key))
+        found = await preview_of(host, await read_undo_request(host, args.key))
     yield found
 
 
@@ -87,13 +87,13 @@ async def preview(host: Host, args: UndoOf, caller: Caller) -> Rows:
     counts_as="recorded",
 )
 async def undo(host: Host, args: UndoCommand, caller: Caller) -> Rows:
-    from crewlet.features.landing.undo.revert import wanted_for
+    from crewlet.features.landing.undo.revert import read_undo_request
     from crewlet.features.landing.undo.starting import begin
 
     agent_of(host.company(), args.handle)
     by = _approver(host, args.handle, caller)
     with _refusing():
-        wanted = await wanted_for(host, args.key)
+        wanted = await read_undo_request(host, args.key)
         for seat in {one.landing.seat for one in wanted.merges} & host.company().workspaces.keys():
             _approver(host, seat, caller)
         if wanted.merges and (wanted.seat != args.handle or args.shown not in ("", wanted.listing)):
@@ -138,18 +138,20 @@ def _merges(host: Host, handle: str) -> bool:
 async def _watch(host: Host, handle: str, lease: SeatLease) -> None:
     from crewlet.features.landing.undo.watch import RevertWatch
 
-    look = partial(_look, _controllers(host).of(handle, lease.fence), RevertWatch(host, handle))
+    look = partial(
+        _search_once, _controllers(host).of(handle, lease.fence), RevertWatch(host, handle)
+    )
     await host.chores.run(Chore(f"reverts {handle}", look, SEARCH_EVERY_S, first_s=FIRST_SEARCH_S))
 
 
-async def _look(controller: LandingController, watch: RevertWatch) -> None:
+async def _search_once(controller: LandingController, watch: RevertWatch) -> None:
     """File the item of each revert that a crash has left without one, and search the base."""
-    from crewlet.features.landing.undo.starting import with_item
+    from crewlet.features.landing.undo.starting import ensure_item
 
     with suppress(Fenced):  # the task is about to be stopped
         for landing in list(controller.landings.values()):
-            await with_item(controller, landing)
+            await ensure_item(controller, landing)
     try:
-        await watch.look()
+        await watch.search()
     except GitFailed as error:
         raise StoreUnavailable(f"the base cannot be searched for reverts: {error}") from None

@@ -75,7 +75,7 @@ class Revert(Struct, frozen=True):
     is_empty: bool
 
 
-async def wanted_for(host: Host, key: str) -> UndoRequest:
+async def read_undo_request(host: Host, key: str) -> UndoRequest:
     """Read what an undo of the item takes out. Raises Refused, LogRefusal and StoreUnavailable."""
     # The landings come first: one stays open until its items say that they are undone.
     open_landings = await LandingStore(host.store).open()

@@ -17,7 +17,7 @@ from crewlet.features.landing.checks.machine.landing import Item, Landing, new_l
 from crewlet.features.landing.checks.machine.undo import Undo
 from crewlet.features.landing.checks.machine.undo_rules import may_start_again
 from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
-from crewlet.features.landing.checks.people.undone import note_undo, note_undone
+from crewlet.features.landing.checks.people.undone import record_undo_request, record_undone
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.forge.markup import closing_nothing
 from crewlet.features.landing.forge.tracker import ForgeTracker
@@ -52,8 +52,8 @@ async def begin(
             reason = reason or (landing.undo.reason if landing.undo else "")
             name = person_named(host.company(), by)
             if revert.is_empty and not landing.head:
-                await note_undo(host, revert.targets, name, reason, revert.base)
-                await note_undone(host, landing.repo, revert.targets, revert.base)
+                await record_undo_request(host, revert.targets, name, reason, revert.base)
+                await record_undone(host, landing.repo, revert.targets, revert.base)
                 return answer(f"{revert.base_name} no longer had this work", changed=True)
             undo = Undo(
                 key=key,
@@ -63,10 +63,10 @@ async def begin(
                 targets=revert.targets,
                 conflicts=tuple(map(shown, revert.result.conflicts[:MAX_LISTED])),
             )
-            if pushed := await _pushed(controller, landing, revert, undo, wanted):
+            if pushed := await _push_revert(controller, landing, revert, undo, wanted):
                 landing = await apply(pushed)
     changed = landing != before
-    item = (await with_item(controller, landing)).keys[0]
+    item = (await ensure_item(controller, landing)).keys[0]
     note = f"{item} has the revert" if changed else f"{item} is undoing it already"
     return answer(note, changed=changed, item=item)
 
@@ -86,7 +86,7 @@ async def _new_landing(controller: LandingController, wanted: UndoRequest) -> La
     raise AssertionError
 
 
-async def _pushed(
+async def _push_revert(
     controller: LandingController, landing: Landing, revert: Revert, undo: Undo, wanted: UndoRequest
 ) -> inputs.Reverted | None:
     """Push the revert to the landing's branch. Return None if a person has pushed there since."""
@@ -113,7 +113,7 @@ def _message(undo: Undo, title: str, revert: Revert) -> str:
     return closing_nothing("\n\n".join(filter(None, parts)))
 
 
-async def with_item(controller: LandingController, landing: Landing) -> Landing:
+async def ensure_item(controller: LandingController, landing: Landing) -> Landing:
     """File the revert's item, unless it has one, and return the landing with it.
 
     The item's author is the node in the seat's name, so that it wakes no agent.

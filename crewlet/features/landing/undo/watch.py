@@ -23,7 +23,7 @@ from crewlet.features.landing.checks.judging.undoing import only_paths
 from crewlet.features.landing.checks.machine.undo import Span
 from crewlet.features.landing.checks.machine.verdict import one_line
 from crewlet.features.landing.checks.merging.history import Merge, change_of, last_merge, targets_of
-from crewlet.features.landing.checks.people.undone import note_undo, note_undone
+from crewlet.features.landing.checks.people.undone import record_undo_request, record_undone
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.checks.storage.landings import MERGED, LandingStore
 from crewlet.features.landing.undo.revert import is_undoing
@@ -31,7 +31,9 @@ from crewlet.features.work.tracker.fields import MAX_REASON
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 
-SEEN: Final = StoreTable(LANDINGS, "seen.{base}", str, until="for good", erasure="no_text")
+SEARCHED_UP_TO: Final = StoreTable(
+    LANDINGS, "seen.{base}", str, until="for good", erasure="no_text"
+)
 """The commit up to which each base was searched for reverts."""
 
 SKEW: Final = timedelta(days=1)
@@ -43,7 +45,7 @@ MAX_COMMITS: Final = 500
 MAX_COMPARED: Final = 20
 """The most merges that one look compares, besides those that a message names."""
 
-NAME_CHARS: Final = 100
+MAX_NAME_CHARS: Final = 100
 
 _REVERTS: Final = re.compile(r"This reverts commit ([0-9a-f]{40,64})[^.]*\.?")
 
@@ -77,9 +79,9 @@ class RevertWatch:
         self._host = host
         self._seat = seat
         self._has_merges = False
-        self._seen = ("", "")  # the key in SEEN, and its commit
+        self._searched = ("", "")  # the key in SEARCHED_UP_TO, and its commit
 
-    async def look(self) -> None:
+    async def search(self) -> None:
         host, workspaces = self._host, self._host.workspaces()
         if workspaces is None or (spec := self._spec()) is None:
             return
@@ -90,12 +92,12 @@ class RevertWatch:
         name = spec.base or await repository.default_branch()
         tip = (await repository.fetch(name)).get(HEADS + name, "")
         key = digest_of(f"{canonical_url(host, spec.repo)}\0{name}".encode(errors="replace"))
-        if not tip or self._seen == (key, tip):
+        if not tip or self._searched == (key, tip):
             return
-        if (seen := await SEEN.get(host.store, key)) != tip:
-            await _Search(host, repository, spec.repo, name, tip).run(seen or "")
-            await SEEN.put(host.store, key, tip)
-        self._seen = (key, tip)
+        if (searched := await SEARCHED_UP_TO.get(host.store, key)) != tip:
+            await _Search(host, repository, spec.repo, name, tip).run(searched or "")
+            await SEARCHED_UP_TO.put(host.store, key, tip)
+        self._searched = (key, tip)
 
     def _spec(self) -> WorkspaceSpec | None:
         """Return the seat's workspace, unless an earlier seat watches the same base."""
@@ -116,9 +118,9 @@ class _Search(Struct, frozen=True):
     base_name: str
     tip: str
 
-    async def run(self, seen: str) -> None:
-        """Note each merge that the commits after `seen` have taken out."""
-        since = [f"^{seen}"] if seen else []
+    async def run(self, searched: str) -> None:
+        """Note each merge that the commits after `searched` have taken out."""
+        since = [f"^{searched}"] if searched else []
         first_parent = ("--first-parent", "--diff-merges=first-parent", "--numstat")
         if not (new := await self._log(*first_parent, self.tip, *since, "--")):
             return
@@ -132,7 +134,7 @@ class _Search(Struct, frozen=True):
         for merge in (*(one for one in merges if one.commit in named), *unnamed):
             span = await change_of(self.repository, merge, self.tip)
             if span is not None and await self._is_out(merge, span, is_named=merge.commit in named):
-                commit = _taker(suspects[merge.commit], new)
+                commit = _reverting_commit(suspects[merge.commit], new)
                 own, _ = await self.repository.commits(span.before, span.after)
                 naming = (named[one.id] for one in reversed(own) if one.id in named)
                 await self._note(merge, span, commit.id, next(naming, commit))
@@ -184,10 +186,10 @@ class _Search(Struct, frozen=True):
 
     async def _note(self, merge: Merge, span: Span, commit: str, revert: LoggedCommit) -> None:
         targets = targets_of([merge], {merge.commit: span})
-        by = person_named(self.host.company(), one_line(revert.author, NAME_CHARS) or "git")
+        by = person_named(self.host.company(), one_line(revert.author, MAX_NAME_CHARS) or "git")
         reason = one_line(_REVERTS.sub("", revert.message), MAX_REASON)
-        await note_undo(self.host, targets, by, reason, commit)
-        await note_undone(self.host, merge.landing.repo, targets, commit)
+        await record_undo_request(self.host, targets, by, reason, commit)
+        await record_undone(self.host, merge.landing.repo, targets, commit)
 
 
 def _suspects(
@@ -204,7 +206,7 @@ def _suspects(
             yield one
 
 
-def _taker(merge: LoggedCommit, new: Sequence[LoggedCommit]) -> LoggedCommit:
+def _reverting_commit(merge: LoggedCommit, new: Sequence[LoggedCommit]) -> LoggedCommit:
     """Return the commit that has most likely taken the merge out."""
     ids = [one.id for one in new]
     later = new[: ids.index(merge.id)] if merge.id in ids else new

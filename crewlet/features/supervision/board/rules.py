@@ -76,7 +76,7 @@ class Rules:
         return next(filter(self.ends_work, acts), None)
 
     @property
-    def unheard_ending(self) -> Act | None:
+    def unseen_ending(self) -> Act | None:
         """The `ending` that the seat does not know of yet, as it has finished no turn since."""
         act = self.ending
         return act if act is not None and act.at >= self.item.worked_at else None
@@ -161,7 +161,7 @@ class Rules:
             return True
         if cause.reason == "answered" and item.assignee == item.seat and not self.has_worked:
             return True  # the node has asked whether to start
-        return bool(self.unheard_ending or item.is_blocked or item.dropped_goal)
+        return bool(self.unseen_ending or item.is_blocked or item.dropped_goal)
 
     def addresses(self, cause: Cause) -> bool:
         """Whether the seat must act on a change that reaches it only as a follower."""
@@ -170,7 +170,7 @@ class Rules:
         if self.item.assignee != self.item.seat or self.item.state not in OPEN_STATES:
             return False
         is_new_task = not self._fields_by_person(cause).isdisjoint(("body", "state"))
-        return (is_new_task and self.item.state != "review") or self.unheard_ending is not None
+        return (is_new_task and self.item.state != "review") or self.unseen_ending is not None
 
     def _still_blocks_wake(self, ending: Act, cause: Cause) -> bool:
         """Whether `ending`, which came before `cause`, still keeps `cause` from waking the seat.

@@ -108,9 +108,9 @@ class ItemWatch:
 
         Return None if it was stopped before it had an outcome.
         """
-        look = partial(self.look, exact=False)
-        chore = Chore(f"item-watch {self._handle}", look, POLL_S, first_s=POLL_S)
-        looking = self._host.chores.create_task(chore)
+        poll = partial(self.poll, exact=False)
+        chore = Chore(f"item-watch {self._handle}", poll, POLL_S, first_s=POLL_S)
+        polling = self._host.chores.create_task(chore)
         ask = (
             None
             if self._gets_no_comments
@@ -118,13 +118,13 @@ class ItemWatch:
         )
         outcome = None
         try:
-            with self._context.watched_by(self.look, ask), suppress(TurnStopped):
+            with self._context.watched_by(self.poll, ask), suppress(TurnStopped):
                 self._turn.checkpoint()
                 outcome = await call(self._turn)
         finally:
-            await cancel_and_wait(looking)
+            await cancel_and_wait(polling)
         with suppress(StoreUnavailable):
-            await self.look(exact=False)
+            await self.poll(exact=False)
         return outcome
 
     async def _begin(self) -> None:
@@ -179,7 +179,7 @@ class ItemWatch:
         )
         return max([woken_at, *before_last_turn])
 
-    async def look(self, exact: bool) -> None:
+    async def poll(self, exact: bool) -> None:
         """Read the item, and stop the turn or pass it the news. Raises StoreUnavailable and Fenced.
 
         With `exact`, the read sees every change that has been confirmed to its writer.
@@ -279,8 +279,10 @@ class ItemWatch:
                 # Two kinds of write must still get their own turn, and so never count as read: one
                 # with `remember:`, and a comment of which this node cannot tell whether a person
                 # typed it.
-                is_doubtful = by_person is None and any(act.field == "comment" for act in write)
-                if not (may_teach(text) or is_doubtful):
+                is_author_unknown = by_person is None and any(
+                    act.field == "comment" for act in write
+                )
+                if not (may_teach(text) or is_author_unknown):
                     self._unread.append(note)
                     self._comments[note.id] = _comments_of(write, item) if by_person else {}
             self._forwarded_position = position

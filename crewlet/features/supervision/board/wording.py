@@ -83,7 +83,7 @@ def recap(rules: Rules, item: Detail, shown: str) -> str:
     `shown` is the text that its turn has already. That is not repeated.
     """
     parts = []
-    if ending := rules.unheard_ending:
+    if ending := rules.unseen_ending:
         parts.append(f"At {ending.at:%Y-%m-%d %H:%M} UTC {describe_ending(ending, item.key)}.")
         if item.state not in OPEN_STATES or item.assignee != rules.item.seat:
             parts.append("Do not go on with your earlier work on it. Do only what is asked now.")
@@ -107,10 +107,10 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
     """
     own_landing = next((landing for landing in landings if landing.seat == part.assignee), None)
     unposted_landing = (
-        own_landing if own_landing is not None and not own_landing.source.posts else None
+        own_landing if own_landing is not None and not own_landing.last_turn.posts_answer else None
     )
     first = _start_of_result(
-        part, unposted_landing.source.origin.turn_id if unposted_landing else ""
+        part, unposted_landing.last_turn.origin.turn_id if unposted_landing else ""
     )
     since_start = [one for one in part.comments if one.number >= first]
     # The node posts an agent's notices under its name, without a turn.
@@ -186,7 +186,7 @@ def _has_answer(comment: CommentView, landing: Landing) -> bool:
 
     Such a comment begins with the node's line in backticks, which names the commit.
     """
-    is_of_turn = comment.turn == landing.source.origin.turn_id
+    is_of_turn = comment.turn == landing.last_turn.origin.turn_id
     return is_of_turn and comment.text.startswith("`") and landing.head[:7] in comment.text
 
 
@@ -195,7 +195,7 @@ def _is_about_older_commit(comment: CommentView, landing: Landing) -> bool:
 
     A comment has no field for its commit, but the node's line above a posted answer names it.
     """
-    is_earlier = comment.by == landing.seat and comment.turn != landing.source.origin.turn_id
+    is_earlier = comment.by == landing.seat and comment.turn != landing.last_turn.origin.turn_id
     is_answer = comment.text.startswith("`")
     return (
         is_earlier

@@ -113,7 +113,7 @@ class NodeStates(MergeStates):
         """Whether work may descend from the conversation."""
         return bool(conversation) and self._recorder.has_act_log(handle, conversation)
 
-    def hear_message(self, topic: str, event: Event) -> None:
+    def on_message(self, topic: str, event: Event) -> None:
         """Note a message to a seat, which counts while it waits, and reply to one from a chat."""
         if event.type not in (types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION):
             return
@@ -137,7 +137,7 @@ class NodeStates(MergeStates):
             reply = partial(notices.in_chat, self._host, states, seat, event, act)
             self._posting.start(reply, waits_s=(0.0,))
 
-    async def hear_change(self, delivery: Delivery) -> None:
+    async def on_tracker_change(self, delivery: Delivery) -> None:
         """Reply to a person's change of an item, if it has come from a forge."""
         has_forge = any(spec.forge for spec in self._host.company().workspaces.values())
         is_persons = delivery.role == OPERATOR and delivery.changes
@@ -150,7 +150,7 @@ class NodeStates(MergeStates):
 
 async def setup(host: Host) -> Parts:
     states = NodeStates(host)
-    host.use(WakeSingleton).listen_to(TRACKER, states.hear_change)
+    host.use(WakeSingleton).listen_to(TRACKER, states.on_tracker_change)
     chores = (
         Chore("merge-states", states.catch_up, None, wake=states.changed, linger_s=CATCH_UP_S),
         Chore(
@@ -162,5 +162,5 @@ async def setup(host: Host) -> Parts:
         ),
     )
     return Parts(
-        chores=chores, follow=(states.follow,), listeners=(states.hear_message,), provides=(states,)
+        chores=chores, follow=(states.follow,), listeners=(states.on_message,), provides=(states,)
     )

@@ -20,19 +20,23 @@ def outlook(landing: Landing, consent: Consent, merge: str) -> MergeState:
 
     A blocker that an agent may finish holds nothing here: the work merges after it, unattended.
     """
-    if landing.yes is not None and landing.approved_by and not consent.ending(landing.yes):
+    if (
+        landing.approval is not None
+        and landing.approved_by
+        and not consent.act_that_voids(landing.approval)
+    ):
         return MergeState("merges", "approved", f"{sentences.said_yes(landing)}.")
     if consent.lineage.waits_for_plan:
         return MergeState("held", "waits for its plan", "It waits for a yes to its plan.")
-    if holds := [one for one in consent.words if one.effect in ("no", "brake")]:
+    if holds := [one for one in consent.objections if one.effect in ("no", "brake")]:
         if landing.has_reworked(holds[-1]):
             cause = f"{holds[-1].by} sent back an earlier version"
             return MergeState("held", cause, f"{cause}, so a person decides on the new one.")
-        return MergeState("held", _last_of(holds), sentences.words_stand(holds))
+        return MergeState("held", _last_of(holds), sentences.who_objects(holds))
     for blocker in (one for one in consent.lineage.blockers if one.needs_person):
         detail = f"{blocker.of} waits for {blocker.key}, which needs a person."
         return MergeState("held", f"waits for {blocker.key}", detail)
-    if landing.stopped_by and not landing.is_freed(consent.automerge):
+    if landing.stopped_by and not landing.is_released_by(consent.automerge):
         return MergeState("held", "set back", sentences.STOPPED)
     for cause, detail in _why_it_asks(landing, consent, merge).items():
         if detail:
@@ -42,11 +46,11 @@ def outlook(landing: Landing, consent: Consent, merge: str) -> MergeState:
     return MergeState("merges", "no objection", sentences.UNTOUCHED)
 
 
-def _last_of(words: Sequence[Act]) -> str:
+def _last_of(objections: Sequence[Act]) -> str:
     """Say who has made the last objection and where, or return '' if there is none."""
-    if not words:
+    if not objections:
         return ""
-    last = words[-1]
+    last = objections[-1]
     if last.field == UNDO:
         return f"{last.by} undid the work {last.where}"
     done = {"no": "refused it", "brake": "held it", "off": "ended automerge"}
@@ -61,19 +65,22 @@ def _why_it_asks(landing: Landing, consent: Consent, merge: str) -> dict[str, st
     """Map each cause, the weightiest first, to its sentence, or to '' if it does not apply."""
     is_checked = landing.check is not None and landing.check.verdict == "passed"
     return {
-        _last_of(consent.words): sentences.words_stand(consent.words),
-        "see the item": consent.lineage.doubt if consent.lineage.blockers else consent.doubt,
+        _last_of(consent.objections): sentences.who_objects(consent.objections),
+        "see the item": consent.lineage.why_needs_person
+        if consent.lineage.blockers
+        else consent.why_needs_person,
         "a risky change": landing.check.doubt if landing.check and is_checked else "",
-        "needs a person": landing.needs_person,
+        "needs a person": landing.why_needs_person,
         "an outsider": sentences.OUTSIDER if landing.has_outsider else "",
         "its agent wants a review": sentences.WANTS_REVIEW
-        if "review" in landing.claims.values()
+        if "review" in landing.claimed_states.values()
         else "",
         "the refused change": sentences.SAME_COMMIT
         if landing.is_refused and landing.state != "pushed"
         else "",
-        "no automerge": sentences.unused(consent.unused) or sentences.ALWAYS_ASKS
+        "no automerge": sentences.why_automerge_unused(consent.unused_automerge)
+        or sentences.ALWAYS_ASKS
         if consent.mode(merge) != "auto"
         else "",
-        "asked before": landing.asked if landing.needs_yes(consent.automerge) else "",
+        "asked before": landing.why_auto_asks if landing.needs_approval(consent.automerge) else "",
     }

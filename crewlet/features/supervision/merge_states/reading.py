@@ -124,6 +124,6 @@ async def _reading(
     found = outlook(landing, consent, reads.host.company().workspaces[landing.seat].merge)
     return StateReading(
         replace(found, automerge=consent.automerge),
-        tuple(replace(one, text="", reading=None) for one in lineage.acts),
+        tuple(replace(one, text="", parsed=None) for one in lineage.acts),
         frozenset(reads.noted),
     )

@@ -28,9 +28,9 @@ async def unmerged_branches(host: Host, since: datetime) -> list[Need]:
         return []
     store = LandingStore(host.store)
     recent = (one for one in await store.unmerged() if one.at >= since)
-    # The lander sets `is_left` when a branch's task ends. A removed seat has no lander any more, so
-    # its branches count without that flag.
-    due = [one for one in recent if one.is_left or one.seat not in specs]
+    # The lander sets `is_left_over` when a branch's task ends. A removed seat has no lander any
+    # more, so its branches count without that flag.
+    due = [one for one in recent if one.is_left_over or one.seat not in specs]
     entries = sorted(due, key=lambda one: one.at)[-MAX_BRANCHES:]
     landings = filter(None, await asyncio.gather(*(store.get(one.id) for one in entries)))
     needs = [
@@ -50,10 +50,10 @@ def need_of(landing: Landing, *, has_seat: bool) -> Need | None:
     if (
         not landing.is_unmerged
         or landing.state == "waiting"
-        or (has_seat and landing.left_at is None)
+        or (has_seat and landing.left_over_at is None)
     ):
         return None
-    turn_id = landing.source.origin.turn_id
+    turn_id = landing.last_turn.origin.turn_id
     why = "its task has ended" if has_seat else "its seat or workspace was removed"
     command = f"crewlet turn show {argument(turn_id)}"
     fix = "merge the branch with git, or delete it"
@@ -66,13 +66,14 @@ def need_of(landing: Landing, *, has_seat: bool) -> Need | None:
         command = f"crewlet approve {argument(landing.request)}"
         fix = f"merge it with `{command}`, or delete the branch"
     passed = "was not checked" if landing.check and landing.check.skipped else "passed its check"
+    commit = landing.unmerged_commit[:7]
     return Need(
         kind="alarm",
         id=f"{CODE}.{landing.id[:10]}",
         handle=landing.seat,
         conversation="",
-        since=landing.left_at or landing.changed_at,
-        text=f"{landing.branch} {passed} at {landing.unmerged[:7]}, and is not merged: {why}",
+        since=landing.left_over_at or landing.changed_at,
+        text=f"{landing.branch} {passed} at {commit}, and is not merged: {why}",
         turn_id=turn_id,
         command=command,
         code=CODE,

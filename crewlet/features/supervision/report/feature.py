@@ -33,9 +33,9 @@ async def setup(host: Host) -> Parts:
 
     async def ended(ending: Ending) -> None:
         """Note how a task has ended, so that the report can list it if it is unfinished."""
-        from crewlet.features.supervision.report.turn_end import note_ending
+        from crewlet.features.supervision.report.turn_end import record_ending
 
-        await retrying.run(partial(note_ending, host, ending))
+        await retrying.run(partial(record_ending, host, ending))
 
     async def for_fleet(lease: SeatLease) -> None:
         """Send the notices about the whole company. One node of the fleet runs this."""

@@ -36,8 +36,8 @@ Any other state ends by itself, or raises an alarm.
 """
 
 
-def conversation_of(progress: OpenItem) -> str:
-    return f"{TRACKER}:{progress.item.key}"
+def conversation_of(open_item: OpenItem) -> str:
+    return f"{TRACKER}:{open_item.item.key}"
 
 
 def of_request(row: Todo, items: Mapping[str, OpenItem]) -> Need:
@@ -48,7 +48,7 @@ def of_request(row: Todo, items: Mapping[str, OpenItem]) -> Need:
 
 
 def of_item(
-    progress: OpenItem,
+    open_item: OpenItem,
     people: Collection[str],
     facts: rules.Facts | None,
     company: Company | None = None,
@@ -58,21 +58,21 @@ def of_item(
     In order: an answer from one of `people`, a review, work that is assigned to one of them, an
     assignee, or a look because it has stalled.
     """
-    item = progress.item
+    item = open_item.item
     row = Need(
         kind="review",
         id=item.key,
         handle=item.assignee or "",
-        conversation=conversation_of(progress),
-        since=progress.changed,
+        conversation=conversation_of(open_item),
+        since=open_item.changed,
         text=item.title,
         command=f"crewlet work show {argument(item.key)}",
         item=msgspec.to_builtins(item),
     )
     is_open = item.state in OPEN_STATES
-    for asked in questions.for_people(progress, company) if company else item.questions:
+    for asked in questions.for_people(open_item, company) if company else item.questions:
         if asked.ask in people:
-            text, options = progress.questions[asked.comment]
+            text, options = open_item.questions[asked.comment]
             return replace(
                 row,
                 kind="asked",
@@ -80,33 +80,33 @@ def of_item(
                 question=text,
                 comment=asked.comment,
                 options=options,
-                commit=_commit_to_merge(progress, facts),
+                commit=_commit_to_merge(open_item, facts),
                 command=command_of("question", item.key),
             )
     if item.plan and item.plan.waits and item.plan.of != item.key:  # the plan has its own row
-        fix = rules.wait_of(progress, facts).text if facts else ""
+        fix = rules.wait_of(open_item, facts).text if facts else ""
         return replace(row, kind="stalled", fix=fix) if item.plan.state == "dropped" else None
     if item.state == "review":
         return row if facts is None else _in_review(row, facts)
     if is_open and item.assignee in people:
         return replace(row, kind="assigned", people=(item.assignee,))
     # An item without an assignee needs none yet while it waits for a blocker or for open parts.
-    if is_open and not (item.assignee or item.waits_for or progress.parts):
-        if facts is not None and _is_being_taken(progress, facts):
+    if is_open and not (item.assignee or item.waits_for or open_item.parts):
+        if facts is not None and _is_being_taken(open_item, facts):
             return None
         return replace(
             row, kind="unassigned", command=f"crewlet work set {argument(item.key)} -a HANDLE"
         )
-    if facts is not None and is_open and _is_abandoned(progress, facts):
-        return replace(row, kind="stalled", fix=rules.wait_of(progress, facts).text)
+    if facts is not None and is_open and _is_abandoned(open_item, facts):
+        return replace(row, kind="stalled", fix=rules.wait_of(open_item, facts).text)
     return None
 
 
-def _commit_to_merge(progress: OpenItem, facts: rules.Facts | None) -> str:
+def _commit_to_merge(open_item: OpenItem, facts: rules.Facts | None) -> str:
     """Return the commit that a yes on this item would merge, or '' if it merges none."""
-    if facts is None or not questions.has_only_reminders(progress):
+    if facts is None or not questions.has_only_reminders(open_item):
         return ""
-    return facts.mergeable.get((progress.item.key, progress.item.assignee or ""), "")
+    return facts.mergeable.get((open_item.item.key, open_item.item.assignee or ""), "")
 
 
 def _in_review(row: Need, facts: rules.Facts) -> Need | None:
@@ -121,16 +121,16 @@ def _in_review(row: Need, facts: rules.Facts) -> Need | None:
     return replace(row, fix=wait.text) if wait and wait.code == "review" else row
 
 
-def _is_being_taken(progress: OpenItem, facts: rules.Facts) -> bool:
+def _is_being_taken(open_item: OpenItem, facts: rules.Facts) -> bool:
     """Whether an agent is deciding about a free item, as the lead does with a new goal."""
-    return any(conversation_of(progress) in seat.conversations for seat in facts.seats.values())
+    return any(conversation_of(open_item) in seat.conversations for seat in facts.seats.values())
 
 
-def _is_abandoned(progress: OpenItem, facts: rules.Facts) -> bool:
+def _is_abandoned(open_item: OpenItem, facts: rules.Facts) -> bool:
     """Whether the item's assignee has left, or the item is overdue and gets no further reminder."""
-    if (assignee := progress.item.assignee) and facts.company.seat(assignee) is None:
+    if (assignee := open_item.item.assignee) and facts.company.seat(assignee) is None:
         return True
-    return rules.is_overdue(progress, facts) and not rules.next_reminder(progress, facts.company)
+    return rules.is_overdue(open_item, facts) and not rules.next_reminder(open_item, facts.company)
 
 
 def of_seats(facts: rules.Facts) -> Iterator[Need]:

@@ -170,16 +170,16 @@ class Reader:
         humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
         people = {person, *host.disabled.known} if person else humans
         unmerged = await self._read_part("items", self._unmerged(items)) or ()
-        for conversation, progress in by_conversation.items():
-            row = needs.of_item(progress, people, facts, host.company())
+        for conversation, open_item in by_conversation.items():
+            row = needs.of_item(open_item, people, facts, host.company())
             row = row and removed.to_reassign(row, host.company(), unmerged)
             if row is not None and not (
                 row.kind in ("review", "unassigned") and conversation in covered
             ):
                 if self._has_room(f"needs {row.kind}"):
                     rows.append(row)
-            elif facts and conversation not in covered and progress.item.state in OPEN_STATES:
-                self._add_waiting(progress, facts)
+            elif facts and conversation not in covered and open_item.item.state in OPEN_STATES:
+                self._add_waiting(open_item, facts)
         rows[:] = await self._with_automerge(rows)
         rows.sort(key=lambda row: _ITEM_ORDER.get(row.kind, 0))
         self._mark_moving(items)
@@ -272,14 +272,14 @@ class Reader:
         closed = in_review.difference(one.id for one in still_open)
         return [one for one in items if one.id not in closed]
 
-    def _add_waiting(self, progress: OpenItem, facts: rules.Facts) -> None:
+    def _add_waiting(self, open_item: OpenItem, facts: rules.Facts) -> None:
         """List an open item that needs no person under `working` or `stuck`."""
-        item = progress.item
-        wait = rules.shown_wait(progress, facts)
+        item = open_item.item
+        wait = rules.shown_wait(open_item, facts)
         if self._has_room(wait.code):
             is_moving = wait.code in ("working", "queued", "forge")
             rows = self.report.working if is_moving else self.report.stuck
-            row = Waiting(seat=item.assignee or "", **asdict(wait), since=progress.active)
+            row = Waiting(seat=item.assignee or "", **asdict(wait), since=open_item.active)
             rows.append(replace(row, key=item.key, title=item.title))
 
     def _has_room(self, kind: str) -> bool:

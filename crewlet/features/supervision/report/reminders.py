@@ -29,27 +29,27 @@ async def remind(host: Host, before: Reminded) -> Reminded:
     now = host.clock.now()
     after: Reminded = {}
     due = []
-    for progress in (await survey.open_items(host)).items:
-        for question in questions.for_people(progress, host.company()):
-            key = f"{progress.id} {question.comment}"
-            asked = progress.asking(question.comment)
+    for open_item in (await survey.open_items(host)).items:
+        for question in questions.for_people(open_item, host.company()):
+            key = f"{open_item.id} {question.comment}"
+            asked = open_item.asking(question.comment)
             notices, at = before.get(key, (1, asked.at if asked else now))
             if key in before:
                 after[key] = before[key]
             if at + wait_after(notices, remind_s) <= now:
-                due.append((key, progress, question, notices))
-    for key, progress, question, notices in due[:MAX_AT_ONCE]:
+                due.append((key, open_item, question, notices))
+    for key, open_item, question, notices in due[:MAX_AT_ONCE]:
         errors = await host.use(Notifier).question(
-            question.by, progress.item.key, [question.ask], _text(progress, question), notices
+            question.by, open_item.item.key, [question.ask], _text(open_item, question), notices
         )
         if not all(errors):  # an empty error means that a notice was delivered
             after[key] = (notices + 1, now)
     return after
 
 
-def _text(progress: OpenItem, question: OpenQuestion) -> str:
-    item = progress.item
-    text, options = progress.questions[question.comment]
+def _text(open_item: OpenItem, question: OpenQuestion) -> str:
+    item = open_item.item
+    text, options = open_item.questions[question.comment]
     lines = [f"Reminder: {question.by} asks {question.ask} on {item.key}: {item.title}", text]
     if options:
         lines.append(f"Options: {' | '.join(options)}")

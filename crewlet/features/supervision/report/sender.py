@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 import structlog
-from msgspec import Struct
+from msgspec import Struct, field
 
 from actors.fleet.lease import SeatLease
 from crewlet.broker.coordination.store import CONFIG
@@ -15,10 +15,10 @@ from crewlet.common.chores import try_each
 from crewlet.company import cron
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.monitoring.alarms.feature import NodeAlarms
-from crewlet.features.supervision.report import text, troubles
+from crewlet.features.supervision.report import alerts, text
+from crewlet.features.supervision.report.alerts import Alert, SentAlerts
 from crewlet.features.supervision.report.reader import Reader
 from crewlet.features.supervision.report.reminders import Reminded, remind
-from crewlet.features.supervision.report.troubles import Told, Trouble
 from crewlet.framework.feature import Host
 
 MAX_ROUND_GAP_S: Final = 60.0
@@ -38,12 +38,12 @@ log = structlog.get_logger(__name__)
 class Sent(Struct):
     """What was sent so far.
 
-    The next report starts from the time `report`. `told` has the alarms, and `reminded` the
+    The next report starts from the time `report`. `alerts` has the alarms, and `reminded` the
     questions.
     """
 
     report: datetime | None = None
-    told: Told = {}
+    alerts: SentAlerts = field(default_factory=dict, name="told")
     reminded: Reminded = {}
 
 
@@ -87,7 +87,7 @@ class Sender:
         """Send this node's own alarms about the broker, which need no lease."""
         if self._host.company().approvals.alarms_after_s:
             alarms = self._host.use(NodeAlarms).of_broker()
-            await self._send_troubles([troubles.of_alarm(one) for one in alarms])
+            await self._send_alerts([alerts.of_alarm(one) for one in alarms])
 
     async def _report_if_due(self) -> None:
         """Send the report if it is due. The first period begins when reports are turned on."""
@@ -119,24 +119,22 @@ class Sender:
             # A node with such an alarm sends it itself. Its other alarms follow from that one, or
             # are sent when it is over.
             down = {one.node for one in reader.alarms if one.code in WITHOUT_STORE}
-            alarms = (troubles.of_alarm(one) for one in reader.alarms if one.node not in down)
-            await self._send_troubles(
-                [*alarms, *filter(None, map(troubles.of_need, report.needs_you))]
-            )
+            alarms = (alerts.of_alarm(one) for one in reader.alarms if one.node not in down)
+            await self._send_alerts([*alarms, *filter(None, map(alerts.of_need, report.needs_you))])
 
     async def _remind(self) -> None:
         self._sent.reminded = await remind(self._host, self._sent.reminded)
 
-    async def _send_troubles(self, found: Sequence[Trouble]) -> None:
+    async def _send_alerts(self, found: Sequence[Alert]) -> None:
         """Send the new troubles that have lasted long enough, in one notice."""
         now = self._host.clock.now()
         min_duration = timedelta(seconds=self._host.company().approvals.alarms_after_s)
-        due = troubles.due(found, self._sent.told, self._previous_keys, now - min_duration)
+        due = alerts.due(found, self._sent.alerts, self._previous_keys, now - min_duration)
         self._previous_keys = {key for one in found for key in one.keys}
-        self._sent.told = troubles.remembered(self._sent.told, self._previous_keys, now)
+        self._sent.alerts = alerts.remembered(self._sent.alerts, self._previous_keys, now)
         message = "\n\n".join(one.text for one in due)
         if due and await self._send("alarm", message, codes=[one.code for one in due]):
-            self._sent.told |= {key: None for one in due for key in one.keys}
+            self._sent.alerts |= {key: None for one in due for key in one.keys}
 
     async def _send(self, kind: str, message: str, **more: object) -> bool:
         """Send a notice in each configured way. Return whether at least one has worked.

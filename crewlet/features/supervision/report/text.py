@@ -206,10 +206,10 @@ def _answer(one: LastAnswer) -> Line:
     a warning often comes last.
     """
     lines = (" ".join(line.split()) for line in one.text.splitlines() if line.strip())
-    said = f"{one.seat} says: {fitted(' ¶ '.join(lines), MAX_ANSWER_BYTES, ' […] ')}"
+    quote = f"{one.seat} says: {fitted(' ¶ '.join(lines), MAX_ANSWER_BYTES, ' […] ')}"
     if one.key:
-        return Line(one.key, said, f"crewlet work show {argument(one.key)}")
-    return Line("", f"{short(one.schedule)}: {said}", f"crewlet turn show {argument(one.turn_id)}")
+        return Line(one.key, quote, f"crewlet work show {argument(one.key)}")
+    return Line("", f"{short(one.schedule)}: {quote}", f"crewlet turn show {argument(one.turn_id)}")
 
 
 def _count_of_answers(report: CompanyReport) -> Line:

@@ -22,7 +22,7 @@ from crewlet.turns.messages.constituent import author_of
 from crewlet.turns.running import waker_of
 
 
-async def note_ending(host: Host, ending: Ending) -> None:
+async def record_ending(host: Host, ending: Ending) -> None:
     """Store the turn if it has ended badly and no person would hear of it. Runs after each turn."""
     if ending.state.safety_stop:
         from crewlet.features.landing.stalls.safety_stops import (
@@ -34,18 +34,18 @@ async def note_ending(host: Host, ending: Ending) -> None:
         return
     item = ending.turn.work_item
     if item is not None and conversation_in(ending.turn) == f"{TRACKER}:{item.id}":
-        await _note_on_item(host, ending, item.id)
+        await _record_on_item(host, ending, item.id)
     else:
-        await _note_without_item(host, ending)
+        await _record_without_item(host, ending)
 
 
-async def _note_on_item(host: Host, ending: Ending, key: str) -> None:
+async def _record_on_item(host: Host, ending: Ending, key: str) -> None:
     """Store a turn on an item only if it has given up, and no reminder will tell a person."""
     if ending.has_given_up and not await _reminder_follows(host, ending.turn, key):
         await _store_unfinished(host, ending, "gave_up")
 
 
-async def _note_without_item(host: Host, ending: Ending) -> None:
+async def _record_without_item(host: Host, ending: Ending) -> None:
     """Store a bad ending, and clear earlier `unpushed` rows of a branch that is pushed."""
     if how := await _classify_ending(host, ending):
         await _store_unfinished(host, ending, how)

@@ -121,7 +121,7 @@ class Crew:
 
     def was_asked(self):
         return any(
-            row.requests for row in self.shop.on_node(LandingStore(self.shop.host.store).search())
+            row.requests for row in self.shop.on_node(LandingStore(self.shop.host.store).scan())
         )
 
     def requests(self):

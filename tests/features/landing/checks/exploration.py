@@ -27,7 +27,7 @@ from crewlet.features.landing.checks.machine.landing import (
     new_landing,
 )
 from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.turns.contract.branch import FileChange
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
@@ -38,7 +38,7 @@ SOURCE = LastTurn(
     conversation="tracker:ENG-1",
 )
 HOLD = Hold("unread", "dev to read the news on ENG-1")
-START = replace(new_landing("app", "dev", "crewlet/dev/eng-1"), source=SOURCE, base="main")
+START = replace(new_landing("app", "dev", "crewlet/dev/eng-1"), last_turn=SOURCE, base="main")
 
 HEAD = """\
 # The states of a landing
@@ -79,13 +79,13 @@ def work(head):
 
 
 def finding(verdict, head, **more):
-    return Finding(verdict=verdict, head=head, text="Checked.", **more)
+    return CheckResult(verdict=verdict, head=head, text="Checked.", **more)
 
 
 def answered(claim=None, base="main", **more):
-    items = () if claim is None else (replace(ITEM, claim=claim),)
+    items = () if claim is None else (replace(ITEM, claimed_state=claim),)
     claiming = "new" if claim else "kept"
-    return inputs.Answered(source=SOURCE, base=base, items=items, claim=claiming, **more)
+    return inputs.Answered(last_turn=SOURCE, base=base, items=items, claim=claiming, **more)
 
 
 def decided(landing, answer, text="", **other):
@@ -107,7 +107,7 @@ def inputs_for(landing):
         return
     yield "another's commit", inputs.Pushed(work("new"), in_turn=False)
     yield "a replay", inputs.Replayed(landing.head, work("new"), ())
-    yield "words are read", inputs.Read(ITEM.key, 0, had_words=True)
+    yield "words are read", inputs.ItemRead(ITEM.key, 0, had_updates=True)
     yield "an answer", answered()
     for claim in ("done", "review", ""):
         yield "an answer", answered(claim)
@@ -126,19 +126,26 @@ def inputs_for(landing):
     yield "a reason", decided(landing, "no", "Add VAT")
     yield "the item is closed or taken away", inputs.Withdrawn((ITEM.key,))
     yield "a yes to work that was set aside", inputs.Restored(landing.head)
-    yield "a new assignee", inputs.Moved("other")
-    yield "the repository refuses", inputs.Refused(landing.head, "Refused.")
+    yield "a new assignee", inputs.Reassigned("other")
+    yield "the repository refuses", inputs.PushRefused(landing.head, "Refused.")
     if landing.state in ("held", "waiting", "declined", "approved"):
         yield "the base has it", inputs.Merged(finding("merged", landing.head), landing.in_turn)
 
 
 def _reviews(landing):
     """test_reviewer_rules.py follows a verdict through the other states."""
-    if landing.state in ("pushed", "held", "failed") and landing.claims and not landing.approved_by:
+    if (
+        landing.state in ("pushed", "held", "failed")
+        and landing.claimed_states
+        and not landing.approved_by
+    ):
         passed = inputs.Passed(finding("passed", landing.head), "auto", True, reviewer="critic")
         yield "a pass with a `reviewer`", passed
     if landing.open_review:
-        yield "the reviewer's no", inputs.Reviewed(replace(landing.opinion, verdict="no"), rounds=1)
+        yield (
+            "the reviewer's no",
+            inputs.Reviewed(replace(landing.agent_review, verdict="no"), rounds=1),
+        )
 
 
 def _checks(landing):
@@ -146,9 +153,12 @@ def _checks(landing):
     for in_turn in (True, False):
         for merge in ("off", "ask", "auto"):
             yield f"a pass, `{merge}`", inputs.Passed(passed, merge, in_turn)
-        yield "a pass, with `forge`", inputs.Passed(passed, "auto", in_turn, submits=True)
+        yield "a pass, with `forge`", inputs.Passed(passed, "auto", in_turn, has_forge=True)
         yield "a pass with a hold", inputs.Passed(passed, "auto", in_turn, HOLD)
-        yield "a pass with a doubt", inputs.Passed(replace(passed, doubt="Odd."), "auto", in_turn)
+        yield (
+            "a pass with a doubt",
+            inputs.Passed(replace(passed, doubt="Odd."), "auto", in_turn),
+        )
         yield "an outdated pass", inputs.Passed(finding("passed", "other"), "auto", in_turn)
         for mender in ("agent", "node", "person"):
             failed = finding(
@@ -205,27 +215,29 @@ def _plain(landing):
         work=Work(
             seat="dev", branch=landing.branch, head="head", files=landing.work.files, check=check
         ),
-        claim="head" if landing.is_claimed else "",
-        yes=landing.yes and replace(landing.yes, commit="head", despite=""),
+        claimed_commit="head" if landing.is_claimed else "",
+        approval=landing.approval and replace(landing.approval, commit="head", overridden_hold=""),
         acts=(),  # these count only with a pull request, objections or `automerge`
         refused=(),
         earlier_passes=(),
-        words=None,
-        offer="",
+        quoted_objections=None,
+        request_reason="",
         reason="",
         base="main",
         starts=(),
         merges=(),
-        source=replace(landing.source, verdict=""),
+        last_turn=replace(landing.last_turn, verdict=""),
         hold=landing.hold and HOLD,
-        needs_person=landing.needs_person and "Odd.",
-        asked="" if landing.needs_person else landing.asked and "Asked.",
+        why_needs_person=landing.why_needs_person and "Odd.",
+        why_auto_asks="" if landing.why_needs_person else landing.why_auto_asks and "Asked.",
         request=landing.request and "request",
-        answered="request" if landing.request and landing.answered == landing.request else "",
-        requests=int(bool(landing.needs_person or landing.asked)),
-        mender=landing.mender if landing.state == "failed" else "agent",
+        answered_request="request"
+        if landing.request and landing.answered_request == landing.request
+        else "",
+        requests=int(bool(landing.why_needs_person or landing.why_auto_asks)),
+        fixer=landing.fixer if landing.state == "failed" else "agent",
         send_backs=0,
-        opinion=landing.open_review,
+        agent_review=landing.open_review,
         rejections=0,
         rechecks=0,
         effects=(),
@@ -258,7 +270,7 @@ def _label(one):
         return one.name
     if one.new.state == "approved" and one.old.approved_by:
         return "a pass after a yes"
-    if not one.old.claims:
+    if not one.old.claimed_states:
         return "a pass without a claim"
     asks = one.given.merge == "auto" and one.new.state == "waiting"
     return "a pass, `auto`, that needs a person" if asks else one.name
@@ -271,15 +283,15 @@ def _forge_inputs(landing):
     def reads(state, **facts):
         jobs = (Job(name="test", state=state),)
         seen = pull_inputs.PullSnapshot(
-            at=NEVER, found=found, base="base", jobs=jobs, is_checked=True
+            at=NEVER, pull_request=found, base="base", jobs=jobs, is_checked=True
         )
         return [replace(seen, at=NEVER + timedelta(minutes=one), **facts) for one in (0, 1)]
 
     yield "red CI", reads("red")
     yield "CI needs a person", reads("cancelled")
-    yield "only a yes is missing", reads("green", doubt="Odd.")
+    yield "only a yes is missing", reads("green", why_needs_person="Odd.")
     yield "a hold", reads("green", hold=HOLD)
-    yield "`forge` is removed", [pull_inputs.Left()]
+    yield "`forge` is removed", [pull_inputs.PullDetached()]
     for state in ("merged", "closed"):
         yield f"it is {state} on the forge", [pull_inputs.Ended(replace(found, state=state))]
     yield from ((name, [given]) for name, given in inputs_for(landing) if "a pass" not in name)

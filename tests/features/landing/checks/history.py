@@ -10,9 +10,10 @@ import msgspec
 from msgspec.structs import replace
 
 from crewlet.features.approvals.grammar import read_comment
-from crewlet.features.landing.checks.machine import hint, inputs, pull_inputs, rules, thread
+from crewlet.features.landing.checks.machine import comment_rules, hint, inputs, pull_inputs, rules
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.advice import Audience
+from crewlet.features.landing.checks.machine.comment_rules import AskedRequest, CommentContext
 from crewlet.features.landing.checks.machine.landing import (
     Ask,
     HandledComment,
@@ -21,8 +22,7 @@ from crewlet.features.landing.checks.machine.landing import (
     Record,
 )
 from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest, Review
-from crewlet.features.landing.checks.machine.pull_rules import is_read
-from crewlet.features.landing.checks.machine.thread import AskedRequest, Thread
+from crewlet.features.landing.checks.machine.pull_rules import needs_full_read
 from crewlet.features.landing.checks.machine.transitions import timestamped
 from crewlet.turns.runs.request import Verdict
 from tests.features.landing.checks.exploration import (
@@ -109,7 +109,7 @@ class Play:
                 self.past_approvals += self.reviews
                 self.reviews = ()
             case "moved":
-                if not self.landing.is_stopped_by(ITEM.key):
+                if not self.landing.is_stopped_by_move_of(ITEM.key):
                     raise inputs.Stale("there is no work")
                 self._give(inputs.MovedBack(Move(ITEM.key, APPROVER, self.now)))
             case "pause" | "resume":
@@ -127,13 +127,16 @@ class Play:
             self.requests = ()
             self._note("withdrawn")
         if any(
-            isinstance(one, Record) and one.found.verdict == "failed" for one in landing.effects
+            isinstance(one, Record) and one.check_result.verdict == "failed"
+            for one in landing.effects
         ):
             self._note("failed")
         if Ask() in landing.effects:
-            self.requests = (AskedRequest(run_id=landing.request, of=(APPROVER,), since=self.now),)
+            self.requests = (
+                AskedRequest(run_id=landing.request, approvers=(APPROVER,), since=self.now),
+            )
             self._note("asked")
-        if landing.is_offered:
+        if landing.is_proposed:
             self._end_chase()
         self.landing = msgspec.json.decode(
             msgspec.json.encode(replace(landing, effects=())), type=Landing
@@ -143,7 +146,7 @@ class Play:
 
     def write(self, by, text, place):
         read = read_comment(text, ("dev", "crewlet"), ITEM.key)
-        post = Act(effect="words", by=by, at=self.now, thread=place, reading=read)
+        post = Act(effect="words", by=by, at=self.now, thread=place, parsed=read)
         if self.is_chased and by == APPROVER:
             self.answers.add(self.now)
             self._end_chase()
@@ -165,7 +168,7 @@ class Play:
             self._add(replace(self.uncopied.pop(0), read_at=self.now))
 
     def _add(self, post):
-        meaning = post.reading.meaning if post.reading else "words"
+        meaning = post.parsed.meaning if post.parsed else "words"
         if not (post.commit or post.by == UNKNOWN):
             post = replace(post, position=len(self.posts) + 1, field="comment")
         elif meaning == "courtesy":
@@ -176,11 +179,17 @@ class Play:
 
     def _take(self, post):
         landing = self.landing
-        taken = HandledComment(post.position, self._judged(post).handled, f"event-{post.position}")
+        taken = HandledComment(
+            post.position, self._judged(post).handled_as, f"event-{post.position}"
+        )
         decided = None
         if taken.effect in ("yes", "no"):
             verdict = Verdict(answer=taken.effect, at=post.at, by=post.by, event_id=taken.event_id)
-            run_id = landing.request if thread.answers_request(landing, self._thread, post) else ""
+            run_id = (
+                landing.request
+                if comment_rules.answers_request(landing, self._thread, post)
+                else ""
+            )
             decided = inputs.Decided(landing.head, landing.base, verdict, run_id)
         try:
             self._give(inputs.CommentHandled(taken, decided))
@@ -192,12 +201,12 @@ class Play:
 
     @property
     def _thread(self):
-        return Thread(approvers=[APPROVER], requests=self.requests, merge=self.merge)
+        return CommentContext(approvers=[APPROVER], requests=self.requests, merge=self.merge)
 
     def _judged(self, post):
         is_asked = post.at in self.answers
         return (
-            thread.with_effect_on_merge(self.landing, self._thread, post, is_asked=is_asked)
+            comment_rules.with_effect_on_merge(self.landing, self._thread, post, is_asked=is_asked)
             if post.field
             else post
         )
@@ -209,12 +218,12 @@ class Play:
     @property
     def _has_unread(self):
         return any(
-            one.position > self.read and one.handled == "words" for one in self._consent.acts
+            one.position > self.read and one.handled_as == "words" for one in self._consent.acts
         )
 
     @property
     def _hold(self):
-        return HOLD if self.landing.claims and self._has_unread else None
+        return HOLD if self.landing.claimed_states and self._has_unread else None
 
     # -- the node -----------------------------------------------------------------------
 
@@ -226,8 +235,8 @@ class Play:
         self._note("turn", *["set-back"] * ("doing" in words and "claim" not in words))
         self._note(*(one for one in words if one != "answer"))
         if "doing" in words:
-            self._give(inputs.TakingBack(Move(ITEM.key, "dev", self.now, turn)))
-        self._give(inputs.Read(ITEM.key, len(self.posts), self._has_unread))
+            self._give(inputs.MovedBackInTurn(Move(ITEM.key, "dev", self.now, turn)))
+        self._give(inputs.ItemRead(ITEM.key, len(self.posts), self._has_unread))
         self.read = len(self.posts)
         self.is_paused = "pause" in words  # during the check
         if "commit" in words:
@@ -236,13 +245,13 @@ class Play:
             self._give(inputs.Pushed(work(f"c{len(self.history)}"), (ITEM,)))
         if {"claim", "doing"} & {*words} or self.landing.state in ("pushed", "failed", "held"):
             source = replace(SOURCE, turn_key=turn, origin=replace(SOURCE.origin, turn_id=turn))
-            self._give(replace(answered("done" if "claim" in words else None), source=source))
+            self._give(replace(answered("done" if "claim" in words else None), last_turn=source))
             self._check(in_turn=True)
 
     def _chase(self):
         """The node's question to the approver. Its reminder to the agent is only a further turn."""
         self._poll()
-        if self.landing.state == "passed" and not (self.landing.is_offered or self.is_paused):
+        if self.landing.state == "passed" and not (self.landing.is_proposed or self.is_paused):
             self.is_chased = True
             self._note("chase")
 
@@ -257,7 +266,7 @@ class Play:
             self._give(inputs.Failed(finding("failed", head, reason=reason), "person", in_turn))
             return
         found = finding("passed", head, base=self.base, doubt="Odd." * ("doubtful" in self.commit))
-        passed = inputs.Passed(found, self.merge, in_turn, self._hold, submits=self.has_forge)
+        passed = inputs.Passed(found, self.merge, in_turn, self._hold, has_forge=self.has_forge)
         passed = replace(passed, consent=self._consent)
         self._note("passed")
         self._give(replace(passed, is_paused=self.is_paused))
@@ -280,7 +289,7 @@ class Play:
                 self._give(inputs.Held(HOLD))
             elif self._is_for_lander():
                 self._check(in_turn=False)
-            elif landing.has_pull and is_read(landing):
+            elif landing.has_pull and needs_full_read(landing):
                 self._follow()
             if self.is_merged:
                 return
@@ -312,7 +321,7 @@ class Play:
         ]
         seen = pull_inputs.PullSnapshot(
             at=self.now,
-            found=found,
+            pull_request=found,
             base=self.base,
             jobs=(Job(name="test", state=self.ci),),
             reviews=self.reviews,

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from actors.admin import Refused
 from crewlet.agents.models.scripted import Step
 from crewlet.events.bodies.tasks import Giver
-from crewlet.features.landing.checks.consent.outdated import expect_shown
+from crewlet.features.landing.checks.consent.outdated import show_objections_or_refuse
 from crewlet.features.landing.checks.consent.service import ConsentService
 from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs
@@ -362,7 +362,7 @@ def test_a_yes_needs_each_act_shown_whole(texts, needs_review):
         landing = await controller_of(team).apply(landing)
         assert landing.approved_by and not (
             await read_consent(board.host, landing, exact=True)
-        ).ending(landing.yes)
+        ).act_that_voids(landing.approval)
 
     on_board(test, "ask")
 
@@ -415,7 +415,7 @@ def test_a_correction_with_automerge_ends_a_yes_and_reaches_the_agent_first():
         landing = step(
             landing, inputs.Passed(finding("passed", "1"), "ask", False, consent=consent)
         )
-        assert (landing.state, landing.yes) == ("held", None)
+        assert (landing.state, landing.approval) == ("held", None)
         assert any(isinstance(one, Wake) and "Use minutes" in one.text for one in landing.effects)
 
     on_board(test, "ask")
@@ -444,7 +444,7 @@ async def says_yes(board, review):
 @pytest.mark.certifies(3500, 4001)
 @pytest.mark.parametrize(("count", "age_s"), [(3, 700), (1, 0)], ids=["not kept", "not recorded"])
 def test_only_their_writer_ends_messages_that_the_node_cannot_show(monkeypatch, count, age_s):
-    monkeypatch.setattr(stored, "MAX_OF_WRITER", 2)
+    monkeypatch.setattr(stored, "MAX_ACTS_PER_AUTHOR", 2)
 
     async def test(board):
         review = await named_by_bob(board, count, age_s)
@@ -456,7 +456,7 @@ def test_only_their_writer_ends_messages_that_the_node_cannot_show(monkeypatch, 
         await board.say(GOAL, "crewlet approve")
         await sleep(60)
         assert not (await controller.apply(landing)).approved_by
-        await expect_shown(controller, landing, run_id="", by="bob", shown="")
+        await show_objections_or_refuse(controller, landing, run_id="", by="bob", shown="")
 
     on_board(test, "ask")
 

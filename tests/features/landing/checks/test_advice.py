@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine import hint
 from crewlet.features.landing.checks.machine.advice import Audience
 from crewlet.features.landing.checks.machine.landing import HandledComment, Pass
-from crewlet.features.landing.checks.machine.pull import Objections, ReviewRequest, Veto
-from crewlet.features.landing.checks.machine.snapshot import with_pull
+from crewlet.features.landing.checks.machine.pull import ChangeRequest, Objections, ReviewRequest
+from crewlet.features.landing.checks.machine.snapshot_rules import with_pull
 from crewlet.features.landing.forge.status_text import of_open
 from tests.features.landing.checks.hint_texts import BY_COMMENT
 from tests.features.landing.checks.test_thread import (
@@ -26,7 +26,7 @@ from tests.features.landing.checks.test_thread import (
 
 pytestmark = pytest.mark.quick
 
-BOB = Veto("bob")
+BOB = ChangeRequest("bob")
 ASK_BOB = "`bob` to approve in a review without a text"
 
 
@@ -35,7 +35,7 @@ def told(row, lines, approvers=("ada",), **audience):
 
 
 def vetoed(row, *vetoes):
-    return with_pull(row, vetoes=vetoes, needs_review="it has a request for changes")
+    return with_pull(row, change_requests=vetoes, needs_review="it has a request for changes")
 
 
 @pytest.mark.parametrize(
@@ -45,26 +45,34 @@ def vetoed(row, *vetoes):
         (vetoed(IN_CI, BOB), "bob: Fix it", hint.BY_REVIEW),
         (vetoed(IN_CI, BOB), "ada: Thanks", f"Ask {ASK_BOB} to merge."),
         (vetoed(approved(15), BOB), "bob: Fix it | ada: Thanks", f"Ask {ASK_BOB} to merge."),
-        (vetoed(IN_CI, BOB, Veto("eve")), "bob: Fix it", "`bob` and `eve` to approve in a review"),
         (
-            vetoed(IN_CI, Veto("bob", may_say_yes=False)),
+            vetoed(IN_CI, BOB, ChangeRequest("eve")),
+            "bob: Fix it",
+            "`bob` and `eve` to approve in a review",
+        ),
+        (
+            vetoed(IN_CI, ChangeRequest("bob", may_approve_merge=False)),
             "ada: Thanks",
             "`crewlet approve`, and also ask",
         ),
-        (vetoed(IN_CI, Veto("bob", is_disabled=True)), "ada: Thanks", "review, then comment `cre"),
+        (
+            vetoed(IN_CI, ChangeRequest("bob", is_disabled=True)),
+            "ada: Thanks",
+            "review, then comment `cre",
+        ),
     ],
 )
 @pytest.mark.certifies(2253)
 def test_the_step_includes_each_request_for_changes(row, lines, step):
     (found,) = told(row, lines)
-    assert step in found.way
-    assert not (row.pull.vetoes[0].is_disabled and "bob" in found.text)
+    assert step in found.next_step
+    assert not (row.pull.change_requests[0].is_disabled and "bob" in found.text)
 
 
 @pytest.mark.certifies(2253)
 def test_an_approval_of_an_earlier_commit_delays_no_hint():
     assert told(IN_CI, "bob: (approves)") == []
-    assert told(IN_CI, "bob: (approves the commit before)")[0].way == hint.BY_REVIEW
+    assert told(IN_CI, "bob: (approves the commit before)")[0].next_step == hint.BY_REVIEW
 
 
 @pytest.mark.certifies(1505)
@@ -80,7 +88,7 @@ def test_the_pull_request_names_an_objector_who_wrote_elsewhere_by_their_login()
     on_pull, on_item = hints(IN_CI, [replace(post, thread=0)], logins={"ada": "octo-ada"})
     assert (on_pull.post.thread, on_item.post.thread) == (2, 0)
     assert "`octo-ada` may have asked to wait" in on_pull.text
-    assert on_pull.way == "Ask `octo-ada` to comment `crewlet approve` to merge."
+    assert on_pull.next_step == "Ask `octo-ada` to comment `crewlet approve` to merge."
 
 
 @pytest.mark.certifies(2251)
@@ -92,7 +100,7 @@ def test_the_pull_request_names_an_objector_who_wrote_elsewhere_by_their_login()
     ],
 )
 def test_the_hint_says_whether_the_objectors_own_review_merges(objector, said):
-    row = replace(IN_CI, items=(replace(IN_CI.items[0], read=9),))
+    row = replace(IN_CI, items=(replace(IN_CI.items[0], read_position=9),))
     (found,) = told(row, f"{objector}: Wait | eve: (approves the commit before)")
     assert said in found.text
 
@@ -100,11 +108,11 @@ def test_the_hint_says_whether_the_objectors_own_review_merges(objector, said):
 @pytest.mark.certifies(2253)
 def test_with_several_requests_the_step_names_one_and_then_works():
     other = replace(REQUEST, run_id="approval-aaaaaaaaaa")
-    (found,) = told(ASKING, "ada: go ahead", has_several=True)
-    assert found.way == f"Comment `crewlet approve {ID}` to merge."
+    (found,) = told(ASKING, "ada: go ahead", has_other_requests=True)
+    assert found.next_step == f"Comment `crewlet approve {ID}` to merge."
     assert last_effect(ASKING, f"ada: crewlet approve {ID}", REQUEST, other) == "yes"
-    (found,) = told(IN_CI, "bob: Wait | ada: go ahead", has_several=True)
-    assert found.way == "Run `crewlet approve ENG-1` to merge."
+    (found,) = told(IN_CI, "bob: Wait | ada: go ahead", has_other_requests=True)
+    assert found.next_step == "Run `crewlet approve ENG-1` to merge."
 
 
 HELD = with_pull(ASKING, objections=Objections(by=("ada",), reviewers=("ada",)))
@@ -118,7 +126,11 @@ HELD = with_pull(ASKING, objections=Objections(by=("ada",), reviewers=("ada",)))
             {},
             "`ada` may have asked to wait. An approver's comment `crewlet approve` merges it.",
         ),
-        (HELD, {"has_several": True}, f"An approver's comment `crewlet approve {ID}` merges it."),
+        (
+            HELD,
+            {"has_other_requests": True},
+            f"An approver's comment `crewlet approve {ID}` merges it.",
+        ),
         (HELD, {"approvers": ()}, f"An approver's command `crewlet approve {ID}` merges it."),
         (
             with_pull(HELD, review_request=ReviewRequest("a", 0, ("a1",), ("a1",))),
@@ -131,7 +143,11 @@ HELD = with_pull(ASKING, objections=Objections(by=("ada",), reviewers=("ada",)))
             {},
             "by `bob` and for an approver's comment `crewlet approve`. `ada` may",
         ),
-        (vetoed(ASKING, Veto("bob", is_disabled=True)), {}, "to dismiss a request for changes and"),
+        (
+            vetoed(ASKING, ChangeRequest("bob", is_disabled=True)),
+            {},
+            "to dismiss a request for changes and",
+        ),
     ],
 )
 @pytest.mark.certifies(2251, 2253)
@@ -150,7 +166,7 @@ def test_a_reply_on_the_forge_has_one_name_for_each_person():
 def test_a_yes_that_did_not_count_is_told_why_and_anew(days, why):
     why_not, yes = thread("ada: Why | ada: crewlet approve")
     late = replace(yes, read_at=at(20) + timedelta(days=days))
-    row = replace(IN_CI, taken=(HandledComment(late.position, "words", "e"),))
+    row = replace(IN_CI, handled_comments=(HandledComment(late.position, "words", "e"),))
     (found,) = hints(row, [why_not, late])
-    assert why in found.text and found.way == BY_COMMENT
+    assert why in found.text and found.next_step == BY_COMMENT
     assert found.since > told(IN_CI, "ada: Why")[0].since

@@ -10,7 +10,7 @@ from actors.fleet.lease import Fenced
 from actors.system import run_virtual
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import StoreUnavailable
-from crewlet.features.landing.checks.consent.hints import has_several
+from crewlet.features.landing.checks.consent.hints import has_other_requests
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import NEVER, Item
@@ -44,7 +44,7 @@ async def offer(team, source=ON_ITEM):
     )
     item = Item("ENG-1", (await team.item()).id, "done", read)
     await controller.apply(START, inputs.Pushed(work("1")))
-    await controller.apply(START, replace(answered(), source=source, items=(item,)))
+    await controller.apply(START, replace(answered(), last_turn=source, items=(item,)))
     return await controller.apply(START, inputs.Passed(finding("passed", "1"), "ask", in_turn=True))
 
 
@@ -80,7 +80,7 @@ def test_a_request_that_the_row_has_not_got_or_has_withdrawn_is_not_another_one(
     async def test(team):
         landing = await offer(team)
         ask = partial(
-            has_several, controller_of(team).host, item_id=landing.items[0].id, key="ENG-1"
+            has_other_requests, controller_of(team).host, item_id=landing.items[0].id, key="ENG-1"
         )
         assert not await ask(replace(landing, request=""))
         assert await ask(
@@ -148,7 +148,7 @@ def test_a_merge_is_posted_in_its_chat_after_an_outage(monkeypatch):
         return Receipt(posted=len(tries) > 1, retry=len(tries) == 1)
 
     async def test(team):
-        row = await offer(team, replace(SOURCE, conversation="slack:a", posts=True))
+        row = await offer(team, replace(SOURCE, conversation="slack:a", posts_answer=True))
         await sleep(1)
         monkeypatch.setattr(Poster, "can_post", lambda *_: True)
         monkeypatch.setattr(Poster, "post", post)
@@ -226,7 +226,9 @@ def test_a_comment_that_has_answered_a_request_is_not_unread():
         assert await state(team) == "pushed"
         controller = controller_of(team)
         assert (
-            await HoldFinder(controller.host, "dev", exact=True).first(await controller.apply(row))
+            await HoldFinder(controller.host, "dev", exact=True).first_hold(
+                await controller.apply(row)
+            )
             is None
         )
 
@@ -266,10 +268,10 @@ def test_only_the_merged_row_of_an_item_is_kept_for_good():
 @pytest.mark.parametrize(
     ("hold", "is_kept"),
     [
-        ({"state": "declined", "needs_person": "refused"}, True),
-        ({"words": (Act(effect="words", by="ada", at=NEVER),)}, True),
+        ({"state": "declined", "why_needs_person": "refused"}, True),
+        ({"quoted_objections": (Act(effect="words", by="ada", at=NEVER),)}, True),
         ({"has_outsider": True}, True),
-        ({"needs_person": "refused", "chat": ""}, False),
+        ({"why_needs_person": "refused", "chat": ""}, False),
         ({}, False),
     ],
     ids=["refusal", "words", "outsider", "no chat", "no hold"],

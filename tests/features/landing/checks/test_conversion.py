@@ -34,7 +34,7 @@ def test_a_recorded_branch_gets_its_landing_and_the_old_rows_go():
         await file(team)
         (landing,) = await convert(team, PASSED)
         assert (landing.state, landing.head, landing.keys) == ("passed", "1", ("ENG-1",))
-        assert landing.made_for == (await team.item()).id
+        assert landing.made_for_item == (await team.item()).id
         store = controller_of(team).host.store
         assert not await WORK.keys(store) and not await PENDING.get(store, "")
 

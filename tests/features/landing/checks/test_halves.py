@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.features.landing.checks.judging import halves
+from crewlet.features.landing.checks.judging import lost_corrections
 from crewlet.features.landing.checks.judging.judge import OLD_GIT
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import mend, work
@@ -61,11 +61,11 @@ def test_an_ordinary_change_of_the_same_file_merges(shop):
 
 
 def test_auto_asks_if_git_is_too_old_to_tell(shop, monkeypatch):
-    async def old_git(path, *words, git=halves.git, **more):
+    async def old_git(path, *words, git=lost_corrections.git, **more):
         if words[0] == "merge-tree":  # git ends with 129 after an option that it does not know
             words = (words[0], "--of-a-later-git", *words[1:])
         return await git(path, *words, **more)
 
-    monkeypatch.setattr(halves, "git", old_git)
+    monkeypatch.setattr(lost_corrections, "git", old_git)
     assert OLD_GIT in why_asked(shop, both_change_one_file(shop))
     assert shop.after(shop.file("dev", *work("echo a > a.txt")))["state"] == "done"

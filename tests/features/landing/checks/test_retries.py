@@ -9,10 +9,10 @@ from msgspec.structs import replace
 from actors.system import run_virtual
 from crewlet.features.landing.checks.machine import retries
 from crewlet.features.landing.checks.machine.landing import NEVER
-from crewlet.features.landing.checks.machine.verdict import CheckNote, Finding
+from crewlet.features.landing.checks.machine.verdict import CheckNote, CheckResult
 from crewlet.features.landing.checks.merging.base_lock import BaseLock
 
-PASSED = Finding(verdict="passed", head="h", text="", base="b", settings="s", at=NEVER)
+PASSED = CheckResult(verdict="passed", head="h", text="", base="b", settings="s", at=NEVER)
 
 
 @pytest.mark.certifies(954)
@@ -30,8 +30,8 @@ PASSED = Finding(verdict="passed", head="h", text="", base="b", settings="s", at
 )
 def test_a_pass_holds_for_a_day_while_nothing_has_changed(change):
     now = NEVER + timedelta(hours=23)
-    assert retries.still_holds(PASSED, "h", "b", "s", now)
-    assert not retries.still_holds(replace(PASSED, **change), "h", "b", "s", now)
+    assert retries.is_pass_still_valid(PASSED, "h", "b", "s", now)
+    assert not retries.is_pass_still_valid(replace(PASSED, **change), "h", "b", "s", now)
 
 
 @pytest.mark.certifies(841)
@@ -41,7 +41,7 @@ def test_a_pass_holds_for_a_day_while_nothing_has_changed(change):
 def test_ten_new_conflicts_use_no_retry(earlier, base, goes_back):
     note = CheckNote(sent_back=earlier + 2, conflicts=[*map(str, range(earlier))])
     conflict = replace(PASSED, verdict="failed", reason="conflict", base=base)
-    assert retries.goes_back(conflict, None, note, retries=2) is goes_back
+    assert retries.goes_back_to_agent(conflict, None, note, retries=2) is goes_back
 
 
 @pytest.mark.certifies(955)

@@ -36,7 +36,7 @@ def passed(landing, merge="auto", doubt="", **more):
 
 def reviewed(verdict):
     def act(row):
-        asked = row.opinion or AgentReview(reviewer="critic", key=ITEM.key, commit="other")
+        asked = row.agent_review or AgentReview(reviewer="critic", key=ITEM.key, commit="other")
         return inputs.Reviewed(replace(asked, verdict=verdict, by="critic", reason="Why"), rounds=1)
 
     return act
@@ -52,14 +52,14 @@ ACTS = {
     "pass-ask": lambda row: passed(row, "ask"),
     "pass-doubt": lambda row: passed(row, doubt="It changes the Makefile."),
     "pass-held": lambda row: passed(row, hold=HOLD),
-    "pass-forge": lambda row: passed(row, submits=True),
+    "pass-forge": lambda row: passed(row, has_forge=True),
     "fail": lambda row: inputs.Failed(finding("failed", row.head), "agent", in_turn=True),
     "yes": reviewed("yes"),
     "no": reviewed("no"),
     "silence": reviewed("none"),
     "person": lambda row: decided(row, "yes"),
     "drop": lambda row: inputs.Withdrawn((ITEM.key,)),
-    "move": lambda row: inputs.Moved(f"{row.seat}2"),
+    "move": lambda row: inputs.Reassigned(f"{row.seat}2"),
 }
 
 
@@ -124,7 +124,7 @@ def test_no_change_goes_on_without_a_yes_and_no_question_outlasts_its_review(nam
 
 
 def test_work_without_an_item_goes_to_a_person():
-    landing = replace(START, source=LastTurn(conversation="chat:c"), work=work("c"))
+    landing = replace(START, last_turn=LastTurn(conversation="chat:c"), work=work("c"))
     assert rules.step(landing, passed(landing)).state == "waiting"
 
 

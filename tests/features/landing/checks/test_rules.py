@@ -78,11 +78,11 @@ def test_protect_replaces_the_defaults_but_not_the_instructions():
     assert protected(changes, WorkspaceSpec(protect=("./db/", "**/*.tf"))) == list(changes)[1:]
 
 
-@given(st.lists(st.integers(1, 3 * diff.FILE_BYTES), max_size=30))
+@given(st.lists(st.integers(1, 3 * diff.MAX_FILE_BYTES), max_size=30))
 def test_large_files_hide_no_small_one_in_a_diff(sizes):
-    limit = diff.share_of(sizes)
-    assert sum(min(size, limit) for size in sizes) <= diff.ALL_BYTES
-    assert diff.ALL_BYTES // 30 <= limit <= diff.FILE_BYTES
+    limit = diff.limit_per_patch(sizes)
+    assert sum(min(size, limit) for size in sizes) <= diff.MAX_TOTAL_BYTES
+    assert diff.MAX_TOTAL_BYTES // 30 <= limit <= diff.MAX_FILE_BYTES
 
 
 @pytest.mark.certifies(850)

@@ -38,7 +38,7 @@ def test_a_merge_of_the_base_is_the_same_change_and_an_edit_is_not(tmp_path):
 
 
 def test_automerge_merges_only_another_change():
-    landing = replace(PASSED, refused=("z",), asked=sentences.ASKED_BEFORE)
+    landing = replace(PASSED, refused=("z",), why_auto_asks=sentences.ASKED_BEFORE)
     passed = inputs.Passed(PASS, "ask", True, consent=Consent(automerge="ada"))
     assert step(landing, passed).state == "approved"
     assert sentences.SAME_COMMIT in step(landing, replace(passed, is_refused=True)).check.text

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import inputs, rules
 from crewlet.features.landing.checks.machine.landing import (
-    ENDED,
+    ENDED_STATES,
     EndRequest,
     Landing,
     SetState,
@@ -56,7 +56,7 @@ def test_a_row_is_stored_with_its_effects():
 @pytest.mark.certifies(843)
 def test_only_the_head_that_passed_is_pushed():
     for one in pushes():
-        assert one.given.found.head == one.new.head
+        assert one.given.check_result.head == one.new.head
         assert one.given.merge != "off"
 
 
@@ -73,14 +73,14 @@ def test_without_a_yes_for_this_change_and_base_only_undoubted_work_of_auto_is_p
     for one in pushes():
         if not one.past.has_yes:
             assert one.given.merge == "auto"
-            assert not one.given.found.doubt
+            assert not one.given.check_result.doubt
             assert not one.past.was_asked
 
 
 @pytest.mark.certifies(842)
 def test_only_claimed_work_is_pushed():
     for one in pushes():
-        assert one.past.has_yes or one.new.claims == {ITEM.key: "done"}
+        assert one.past.has_yes or one.new.claimed_states == {ITEM.key: "done"}
 
 
 @pytest.mark.certifies(952)
@@ -124,8 +124,8 @@ def test_a_request_lasts_as_long_as_its_row_waits():
 @pytest.mark.certifies(846)
 def test_a_closed_item_ends_its_landing():
     for one in each(lambda one: isinstance(one.given, inputs.Withdrawn)):
-        assert one.new.state in ENDED
-    for one in each(lambda one: one.old.state in ENDED):
+        assert one.new.state in ENDED_STATES
+    for one in each(lambda one: one.old.state in ENDED_STATES):
         assert one.new.state not in ("approved", "waiting")
 
 
@@ -145,7 +145,7 @@ def test_a_repeated_answer_or_merge_has_no_effect():
 @pytest.mark.certifies(841)
 def test_a_claim_survives_a_failure():
     for one in each(lambda one: isinstance(one.given, inputs.Failed)):
-        assert one.new.claims == one.old.claims
+        assert one.new.claimed_states == one.old.claimed_states
 
 
 @pytest.mark.certifies(953)

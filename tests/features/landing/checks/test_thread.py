@@ -13,14 +13,14 @@ from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.landing.checks.machine import hint, inputs, pull_inputs, rules
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.advice import Audience
-from crewlet.features.landing.checks.machine.landing import NEVER, HandledComment, Pass
-from crewlet.features.landing.checks.machine.pull import Head, Pull, PullRequest, Review
-from crewlet.features.landing.checks.machine.thread import (
+from crewlet.features.landing.checks.machine.comment_rules import (
     AskedRequest,
-    Thread,
+    CommentContext,
     with_effect_on_merge,
 )
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.landing import NEVER, HandledComment, Pass
+from crewlet.features.landing.checks.machine.pull import Head, Pull, PullRequest, Review
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.turns.runs.request import Verdict
 from tests.features.approvals.test_grammar import without_command
@@ -39,18 +39,18 @@ ID = "approval-0123456789"
 IN_CI = replace(
     START,
     state="submitted",
-    work=replace(work("a"), check=Finding(verdict="passed", head="a", text="Passed", at=at(0))),
-    claim="a",
-    items=(replace(ITEM, claim="done"),),
+    work=replace(work("a"), check=CheckResult(verdict="passed", head="a", text="Passed", at=at(0))),
+    claimed_commit="a",
+    items=(replace(ITEM, claimed_state="done"),),
     pull=Pull(state="open", number=2, merge="ask"),
     passed=Pass(at=at(0), shown_at=at(0)),
 )
 ASKING = replace(IN_CI, state="waiting", request=ID)
-REQUEST = AskedRequest(run_id=ID, of=("ada",), since=at(0))
+REQUEST = AskedRequest(run_id=ID, approvers=("ada",), since=at(0))
 
 
 def approved(second):
-    return replace(IN_CI, yes=Act(effect="yes", by="ada", commit="a", at=at(second)))
+    return replace(IN_CI, approval=Act(effect="yes", by="ada", commit="a", at=at(second)))
 
 
 def thread(lines):
@@ -59,7 +59,7 @@ def thread(lines):
     for number, line in enumerate(lines.split(" | "), 1):
         by, _, text = line.partition(": ")
         read = read_comment(text, key=ITEM.key)
-        post = Act(effect="words", by=by, at=at(10 * number), reading=read, thread=2)
+        post = Act(effect="words", by=by, at=at(10 * number), parsed=read, thread=2)
         if commit := {"(approves)": "a", "(approves the commit before)": "z"}.get(text):
             post = replace(post, effect="yes", review=number, commit=commit)
         elif by != "carol":
@@ -70,12 +70,12 @@ def thread(lines):
 
 def last_effect(row, lines, *requests):
     requests = requests or ((REQUEST,) if row.request else ())
-    facts = Thread(approvers=["ada"], merge="ask", requests=requests)
-    return with_effect_on_merge(row, facts, thread(lines)[-1]).handled
+    facts = CommentContext(approvers=["ada"], merge="ask", requests=requests)
+    return with_effect_on_merge(row, facts, thread(lines)[-1]).handled_as
 
 
 def hints(row, posts, approvers=("ada",), merge="ask", **audience):
-    facts = Thread(approvers=["ada"], merge=merge)
+    facts = CommentContext(approvers=["ada"], merge=merge)
     acts = (
         with_effect_on_merge(row, facts, one) if one.field == "comment" else one for one in posts
     )
@@ -101,7 +101,7 @@ THREADS = [
     (IN_CI, "ada: Why? | ada: Thanks!", "courtesy"),
     (replace(IN_CI, passed=Pass(at=at(0), shown_at=at(11))), "ada: crewlet approve", "words"),
     (replace(IN_CI, state="failed"), "ada: crewlet approve", "words"),
-    (replace(START, taken=(HandledComment(1, "courtesy", "e"),)), "ada: ok", "courtesy"),
+    (replace(START, handled_comments=(HandledComment(1, "courtesy", "e"),)), "ada: ok", "courtesy"),
 ]
 
 
@@ -116,7 +116,9 @@ def test_only_the_command_and_courtesy_are_for_the_node():
 def test_a_go_ahead_waives_ci_only_as_the_answer_to_its_request(run_id, waives):
     row = replace(ASKING, pull=replace(ASKING.pull, head=Head(commit="a", waiver="slow")))
     verdict = Verdict(answer="yes", at=at(1), by="ada", event_id="e")
-    assert rules.step(row, inputs.Decided("a", row.base, verdict, run_id)).yes.waives == waives
+    assert (
+        rules.step(row, inputs.Decided("a", row.base, verdict, run_id)).approval.ci_waiver == waives
+    )
 
 
 @pytest.mark.certifies(1503)
@@ -152,13 +154,13 @@ def test_the_state_decides_whether_a_person_is_told():
 
 
 def test_work_that_was_set_back_no_longer_needs_a_review_that_was_dismissed():
-    row = replace(IN_CI, state="passed", claim="", pull=PROTECTED.pull)
+    row = replace(IN_CI, state="passed", claimed_commit="", pull=PROTECTED.pull)
     found = PullRequest(number=2, head=row.head, base=row.base)
-    seen = pull_inputs.PullSnapshot(at=at(20), found=found, base="base")
+    seen = pull_inputs.PullSnapshot(at=at(20), pull_request=found, base="base")
     assert not rules.step(row, seen).pull.needs_review
 
 
-UNCLAIMED = replace(IN_CI, claim="")
+UNCLAIMED = replace(IN_CI, claimed_commit="")
 BOTH = ", and also approve in a review without a text, to merge."
 
 
@@ -181,18 +183,18 @@ BOTH = ", and also approve in a review without a text, to merge."
 )
 def test_the_named_step_is_one_that_ends_the_hold(row, lines, approvers, step):
     (told,) = hints(row, thread(lines), approvers)
-    assert told.way.endswith(step)
+    assert told.next_step.endswith(step)
 
 
 @pytest.mark.certifies(1535)
 def test_a_change_of_the_task_holds_the_work_against_a_review():
     edit = Act(effect="words", by="ada", position=1, field="title", at=at(1))
-    assert hints(UNCLAIMED, [edit, *thread("bob: Why")])[0].way != hint.BY_REVIEW
+    assert hints(UNCLAIMED, [edit, *thread("bob: Why")])[0].next_step != hint.BY_REVIEW
 
     review = Review(by="bob", commit="a", approves=True, id=1, at=at(20))
     found = PullRequest(number=2, head="a", base=IN_CI.base)
     seen = pull_inputs.PullSnapshot(
-        at=at(30), found=found, base="b", reviews=(review,), consent=having(edit)
+        at=at(30), pull_request=found, base="b", reviews=(review,), consent=having(edit)
     )
     assert not rules.step(UNCLAIMED, seen).approved_by
 
@@ -214,7 +216,7 @@ def test_no_sequence_of_comments_without_the_command_is_a_yes(comments, merge, h
         play.write(by, text.replace(ID, play.landing.request), place * has_forge)
         for act in ("rest", "claim", "rest"):
             play.do(act)
-        assert not (play.is_merged or play.landing.last_yes)
+        assert not (play.is_merged or play.landing.last_approval)
     for act in ("go-ahead:ada:item", "rest"):
         play.do(act)
     assert play.is_merged

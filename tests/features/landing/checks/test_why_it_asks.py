@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.sentences import words_stand
+from crewlet.features.landing.checks.machine.sentences import who_objects
 
 
 @pytest.mark.parametrize(
@@ -21,4 +21,4 @@ from crewlet.features.landing.checks.machine.sentences import words_stand
 def test_only_a_text_counts_as_written(fields, said):
     at = datetime(2027, 1, 9, tzinfo=UTC)
     acts = [Act(effect="words", by="ada", at=at, field=one, where="on ENG-1") for one in fields]
-    assert said in words_stand(acts)
+    assert said in who_objects(acts)

@@ -28,7 +28,9 @@ def copied(position, seconds, **more):
 
 COMMAND = Act(effect="yes", by="ada", commit="a", at=at(100), position=5)
 REVIEW = Act(effect="yes", by="ada", commit="a", at=at(100), review=7)
-CLAIMED = replace(START, work=work("a"), claim="a", items=(replace(ITEM, claim="done"),))
+CLAIMED = replace(
+    START, work=work("a"), claimed_commit="a", items=(replace(ITEM, claimed_state="done"),)
+)
 ORDERS = {
     "heard in the same second": (COMMAND, [remark(5, 100)], False),
     "later by a slow clock": (COMMAND, [remark(6, 50)], True),
@@ -50,11 +52,11 @@ ORDERS = {
 @pytest.mark.parametrize("name", ORDERS)
 def test_only_a_later_remark_ends_a_yes(name):
     yes, remarks, ends = ORDERS[name]
-    assert (having(*remarks).ending(yes) is not None) == ends
+    assert (having(*remarks).act_that_voids(yes) is not None) == ends
 
 
 @pytest.mark.certifies(1311)
 def test_a_replay_keeps_a_claim_and_revives_none():
     replay = inputs.Replayed("a", work("b"), ())
     assert rules.step(CLAIMED, replay).is_claimed
-    assert not rules.step(replace(CLAIMED, claim="earlier"), replay).is_claimed
+    assert not rules.step(replace(CLAIMED, claimed_commit="earlier"), replay).is_claimed

@@ -172,7 +172,7 @@ def test_an_approver_who_may_not_push_is_told_once_and_says_yes_in_a_comment(mon
     async def story(scene, forge):
         item = f"{TRACKER}:ENG-1"
         origin = Origin(turn_id="t", partition_key=item, conversation_identity=item)
-        await submit(scene, source=LastTurn(origin=origin, conversation=item))
+        await submit(scene, last_turn=LastTurn(origin=origin, conversation=item))
         forge.protect()
         await sleep(130)
         for _ in range(2):

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.quick, pytest.mark.certifies(1652)]
 def test_a_dismissed_approval_merges_nothing_and_stops_no_other(dismissal):
     async def story(scene, forge):
         forge.server.rules = [{"type": "merge_queue"}]
-        await submit(scene, needs_person="it changes the check")
+        await submit(scene, why_needs_person="it changes the check")
         forge.protect(approvals=0)
         await sleep(30)
         forge.approve("reviewer", 1)

@@ -47,7 +47,7 @@ class Gitea:
 
     def news(self):
         """Return what the next read finds beside the approval."""
-        histories = HistoryReader(self, "acme/app", all_words=True)
+        histories = HistoryReader(self, "acme/app", with_all_acts=True)
         issue = {"number": 1, "pull_request": {"merged": False}}
         found = []
         for one in unread(run_virtual(lambda: histories.of(issue))[1:], self.known, NOW):

@@ -9,7 +9,7 @@ from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.pull import Comparison, Pull
 from crewlet.features.landing.checks.machine.transitions import timestamped
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.features.landing.checks.merging.controller import LandingControllers
 from crewlet.features.landing.checks.merging.merger import settings_of
 from crewlet.features.landing.checks.storage.landings import LandingStore
@@ -26,7 +26,9 @@ async def submit(scene, number=1, handle="dev", **more):
     branch = f"crewlet/{handle}/eng-{number}"
     tips = {"head": scene.forge.server.git.tip(branch), "base": scene.forge.server.git.tip("main")}
     now = scene.host.clock.now()
-    check = Finding(verdict="passed", text="Passed.", settings=settings_of(spec), at=now, **tips)
+    check = CheckResult(
+        verdict="passed", text="Passed.", settings=settings_of(spec), at=now, **tips
+    )
     row = Landing(
         repo=spec.repo,
         work=Work(seat=handle, branch=branch, head=check.head, check=check),

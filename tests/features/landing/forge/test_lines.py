@@ -41,4 +41,6 @@ def test_a_bots_comment_names_the_line_of_the_file():
     ],
 )
 def test_the_place_is_the_one_on_the_page(place, named):
-    assert issues.words_of({"path": "a.py", "body": "No.", **place}) == f"On a.py{named}:\nNo."
+    assert (
+        issues.copied_text_of({"path": "a.py", "body": "No.", **place}) == f"On a.py{named}:\nNo."
+    )

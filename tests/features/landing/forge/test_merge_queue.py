@@ -5,7 +5,7 @@ from asyncio import sleep
 import httpx2
 import pytest
 
-from crewlet.features.landing.checks.machine.snapshot import head_of
+from crewlet.features.landing.checks.machine.snapshot_rules import head_of
 from tests.features.landing.forge.scene import played
 from tests.features.landing.forge.test_following import rows, submit
 

@@ -8,7 +8,7 @@ import pytest
 
 from crewlet.agents.workspaces.clone import BareClone
 from crewlet.agents.workspaces.repository import Repository
-from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.checks.git.runner import Tips
 from crewlet.features.landing.forge.pulls import comparison
 from tests.agents.workspaces.conftest import sh
 from tests.features.landing.checks.shop import make_repository

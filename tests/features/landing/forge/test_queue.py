@@ -14,7 +14,7 @@ from tests.features.landing.forge.test_rules import APPROVAL, CANCELLED, GREEN, 
 
 def postpone(story, outcome, said="", **facts):
     facts = {"base": "m", "jobs": (GREEN,), "retries": 2, **facts}
-    seen = pull_inputs.PullSnapshot(at=story.now, found=story.found(), **facts)
+    seen = pull_inputs.PullSnapshot(at=story.now, pull_request=story.found(), **facts)
     story.give(pull_inputs.Postponed(story.now, MergeResult(outcome, said), seen))
 
 
@@ -160,7 +160,7 @@ def test_a_protection_that_the_node_cannot_read_costs_no_update_before_the_appro
 
 def test_the_wait_for_an_approval_says_why_a_person_decides():
     story = Story()
-    story.read(required_approvals=1, doubt="It is a stranger's.")
+    story.read(required_approvals=1, why_needs_person="It is a stranger's.")
     assert story.landing.waits_for == "an approving review. It is a stranger's."
 
 

@@ -8,7 +8,13 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.landing.checks.machine import inputs, pull_inputs, rules, sentences, snapshot
+from crewlet.features.landing.checks.machine import (
+    inputs,
+    pull_inputs,
+    rules,
+    sentences,
+    snapshot_rules,
+)
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import (
@@ -28,7 +34,7 @@ from crewlet.features.landing.checks.machine.pull import (
     Review,
 )
 from crewlet.features.landing.checks.machine.transitions import with_check
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.features.landing.forge.description import END, body_of
 from crewlet.turns.runs.request import Verdict
@@ -63,15 +69,15 @@ class Story:
 
     def push(self, head):
         self.give(inputs.Pushed(Work(seat="dev", branch="b", head=head)))
-        self.give(inputs.Answered(source=self.landing.source, base="main", claim="new"))
+        self.give(inputs.Answered(last_turn=self.landing.last_turn, base="main", claim="new"))
         self.passes(in_turn=True)
         self.fetch(head)
 
     def passes(self, in_turn=False):
-        found = Finding(
+        found = CheckResult(
             verdict="passed", head=self.landing.head, text="", tested=f"{self.landing.head}+"
         )
-        self.give(inputs.Passed(found, self.merge, in_turn, submits=True))
+        self.give(inputs.Passed(found, self.merge, in_turn, has_forge=True))
 
     def fetch(self, head, **facts):
         compared = Comparison(**{"head": head, "base": "m", "has_ci_files": True, **facts})
@@ -84,7 +90,9 @@ class Story:
         for _ in range(times):
             self.now += timedelta(minutes=minutes)
             self.give(
-                pull_inputs.PullSnapshot(at=self.now, found=self.found(**found or {}), **facts)
+                pull_inputs.PullSnapshot(
+                    at=self.now, pull_request=self.found(**found or {}), **facts
+                )
             )
         return self.landing.pull.due
 
@@ -142,7 +150,7 @@ def test_what_keeps_even_approved_work_from_its_merge(facts, due, wait):
 def test_two_rounds_go_back_and_the_third_asks_once_until_a_person_comments(cause):
     def fail(head, **more):
         story.push(head)
-        review = Review(by="qa", commit=head, approves=False, is_agents=True)
+        review = Review(by="qa", commit=head, approves=False, is_by_agent=True)
         story.read(**{"jobs": (RED,)} if cause == "ci" else {"reviews": (review,)}, **more)
 
     story = Story()
@@ -207,7 +215,7 @@ def test_silence_passes_only_without_any_sign_of_ci():
     [
         ("ask", APPROVAL, "merge"),
         ("ask", replace(APPROVAL, commit="old"), ""),
-        ("ask", replace(APPROVAL, is_agents=True), ""),
+        ("ask", replace(APPROVAL, is_by_agent=True), ""),
         ("off", APPROVAL, ""),
     ],
     ids=["writer", "old", "agent", "off"],
@@ -243,7 +251,7 @@ def test_conflicts_use_no_round_and_the_eleventh_asks():
         story.push(head)
         story.fetch(head, conflicts=True)
         assert story.read(jobs=(RUNNING,), is_checked=False) == "check"
-        found = Finding(verdict="failed", head=head, text="", reason="conflict")
+        found = CheckResult(verdict="failed", head=head, text="", reason="conflict")
         story.give(inputs.Failed(found, "agent", in_turn=False))
     assert story.count(Wake) == 10
     assert story.count(AskForHelp) == 1
@@ -293,7 +301,7 @@ def test_no_order_of_inputs_merges_unchecked_or_red_work_or_lets_the_lander_push
 def test_work_is_not_pushed_to_the_base_because_its_seat_has_lost_the_forge():
     story = Story()
     story.read(jobs=(RUNNING,))
-    story.give(pull_inputs.Left())
+    story.give(pull_inputs.PullDetached())
     story.give(inputs.Passed(story.landing.check, "auto", in_turn=False))
     assert story.landing.state == "waiting"
 
@@ -353,8 +361,10 @@ def test_a_yes_waives_only_the_jobs_that_its_request_named(first, state):
 def test_a_waiver_of_the_last_release_names_no_job_and_still_holds(waiver, jobs):
     story = Story()
     story.read(jobs=jobs, minutes=130)
-    fields = msgspec.to_builtins(snapshot.with_head(story.landing, waiver=waiver))
-    story.landing = snapshot.with_head(story.landing, waiver=upgraded(fields).pull.head.waiver)
+    fields = msgspec.to_builtins(snapshot_rules.with_head(story.landing, waiver=waiver))
+    story.landing = snapshot_rules.with_head(
+        story.landing, waiver=upgraded(fields).pull.head.waiver
+    )
     story.answer()
     assert story.read(jobs=jobs) == "merge"
 
@@ -364,7 +374,7 @@ def test_a_waiver_of_the_last_release_names_no_job_and_still_holds(waiver, jobs)
 @pytest.mark.parametrize(("claim", "due"), [("", ""), ("a", "merge")])
 def test_a_change_to_auto_merges_only_the_claimed_work_of_a_chat(merge, claim, due):
     story = Story(merge)
-    story.landing = replace(story.landing, items=(), claim=claim)
+    story.landing = replace(story.landing, items=(), claimed_commit=claim)
     story.give(pull_inputs.Filed(Item("E-2", "2", "done")))
     story.merge = "auto"
     story.passes()
@@ -378,14 +388,14 @@ def test_a_dismissed_review_is_called_a_yes_only_if_it_is_known_to_be_one(approv
     review = Review(by="bob", commit="a", approves=approves, at=story.now)
     remark = Act(effect="words", by="eve", at=story.now + timedelta(minutes=1), position=1)
     assert story.read(past_approvals=(review,), consent=having(remark)) == ""
-    assert story.landing.asked.startswith(f"eve wrote after the {word} of bob")
+    assert story.landing.why_auto_asks.startswith(f"eve wrote after the {word} of bob")
 
 
 @pytest.mark.certifies(1376)
 @pytest.mark.parametrize("merge", ["ask", "off"])
 def test_the_reopened_pull_request_of_a_chat_needs_no_turn(merge):
     story = Story(merge)
-    story.landing = replace(story.landing, items=(), claim="")
+    story.landing = replace(story.landing, items=(), claimed_commit="")
     story.give(pull_inputs.Filed(Item("E-2", "2", "done")))
     story.give(pull_inputs.Ended(story.found(state="closed")))
     story.give(pull_inputs.Reopened(story.found()))
@@ -395,7 +405,7 @@ def test_the_reopened_pull_request_of_a_chat_needs_no_turn(merge):
 @pytest.mark.certifies(1311)
 def test_an_item_that_is_filed_for_the_work_makes_no_claim():
     story = Story()
-    story.landing = replace(story.landing, items=(), claim="")
+    story.landing = replace(story.landing, items=(), claimed_commit="")
     story.give(pull_inputs.Filed(Item("E-2", "2", "done")))
     assert story.read() == ""
     assert story.count(Ask) == 1
@@ -404,7 +414,7 @@ def test_an_item_that_is_filed_for_the_work_makes_no_claim():
 @pytest.mark.quick
 def test_a_request_names_the_commit_of_a_person():
     story = Story()
-    story.fetch("1234567", doubt=sentences.FOREIGN, has_foreign=True)
+    story.fetch("1234567", why_needs_person=sentences.FOREIGN, has_foreign=True)
     story.passes()
     story.read()
     assert story.count(Ask) == 1
@@ -417,6 +427,6 @@ def test_a_turn_whose_commit_came_late_keeps_its_own_verdict():
     story.push("b")
     story.landing = with_check(story.landing, replace(story.landing.check, text="It passed."))
     merged = story.found(state="merged", head="a", merge="s")
-    story.give(pull_inputs.Ended(merged, late="b", note="It came late."))
+    story.give(pull_inputs.Ended(merged, late_commit="b", note="It came late."))
     assert "It came late." in story.landing.check.text
-    assert story.landing.source.verdict == "It passed."
+    assert story.landing.last_turn.verdict == "It passed."

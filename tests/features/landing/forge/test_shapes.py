@@ -18,7 +18,7 @@ WORDS = "This drops the last row"
 
 async def opened(scene, forge):
     forge.server.rules = [{"type": "merge_queue"}]
-    await submit(scene, claim=forge.server.git.tip("crewlet/dev/eng-1"))
+    await submit(scene, claimed_commit=forge.server.git.tip("crewlet/dev/eng-1"))
     forge.protect(approvals=0)
     await sleep(10)
 

@@ -71,7 +71,7 @@ def reports(draw):
 
 
 def filed(text, **more):
-    return issues.body_of({"body": text}, (), 0, is_strangers=True, **more)
+    return issues.body_of({"body": text}, (), 0, is_by_stranger=True, **more)
 
 
 @settings(max_examples=150, deadline=None)

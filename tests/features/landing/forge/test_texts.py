@@ -96,7 +96,9 @@ def test_a_title_makes_no_draft_and_closes_no_issue(subject, title):
 
 @pytest.mark.certifies(1371)
 def test_a_merge_keeps_the_text_and_the_trailers_of_the_commits():
-    row = replace(new_landing("", "dev", "b"), yes=Act(effect="yes", by="ada", commit="", at=NEVER))
+    row = replace(
+        new_landing("", "dev", "b"), approval=Act(effect="yes", by="ada", commit="", at=NEVER)
+    )
     signed = "Signed-off-by: Dev <dev@example.org>"
     messages = [
         f"fix: add it\n\nFixes #1, and fixes #2.\n\n{signed}\n",

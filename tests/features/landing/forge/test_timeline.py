@@ -81,7 +81,7 @@ def is_merged_after(act):
     result = []
 
     async def story(scene, forge):
-        await submit(scene, claim=forge.server.git.tip("crewlet/dev/eng-1"))
+        await submit(scene, claimed_commit=forge.server.git.tip("crewlet/dev/eng-1"))
         await scene.polled()
         act(forge)
         await scene.polled()
@@ -149,7 +149,7 @@ def test_a_triager_directs_no_agent():
 @pytest.mark.certifies(3500, 3551)
 def test_only_a_review_shows_a_triagers_comment_and_so_gives_the_yes():
     async def story(scene, forge):
-        await submit(scene, claim=forge.server.git.tip("crewlet/dev/eng-1"))
+        await submit(scene, claimed_commit=forge.server.git.tip("crewlet/dev/eng-1"))
         await scene.polled()
         TRIAGING["comment"](forge)
         forge.protect()

@@ -38,7 +38,7 @@ POSTS = {
 
 async def asking(scene, post):
     """Return the review of a green pull request under `auto`, after the post."""
-    await submit(scene, claim=scene.forge.server.git.tip("crewlet/dev/eng-1"))
+    await submit(scene, claimed_commit=scene.forge.server.git.tip("crewlet/dev/eng-1"))
     await scene.polled()
     post(scene.forge)
     await scene.polled()
@@ -106,7 +106,7 @@ def test_a_text_that_is_too_long_to_keep_is_ended_only_on_the_forge(monkeypatch)
 
 
 def test_a_flood_of_later_posts_hides_no_earlier_one(monkeypatch):
-    monkeypatch.setattr(copying, "MAX_COUNTED", 2)
+    monkeypatch.setattr(copying, "MAX_REMEMBERED_POSTS", 2)
 
     async def story(scene, forge):
         flood = (STOP, "Fine", "Finer")

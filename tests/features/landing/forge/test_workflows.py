@@ -3,7 +3,7 @@
 import pytest
 
 from crewlet.company import parse_company
-from crewlet.features.landing.forge.pulls.comparison import is_agents
+from crewlet.features.landing.forge.pulls.comparison import is_agent_author
 from crewlet.features.landing.forge.vendors.workflows import always_starts
 
 
@@ -30,6 +30,6 @@ def test_which_workflow_always_starts(events, starts):
 @pytest.mark.certifies(1048)
 def test_a_commit_is_an_agents_only_if_name_and_address_match():
     company = parse_company("name: A\nroles: [{name: Dev Jr., email: ada@noreply.example.org}]")
-    assert is_agents("Dev Jr <ada@noreply.example.org>", company)
-    assert not is_agents("Ada <ada@noreply.example.org>", company)
-    assert not is_agents("Dev Jr <ada@example.org>", company)
+    assert is_agent_author("Dev Jr <ada@noreply.example.org>", company)
+    assert not is_agent_author("Ada <ada@noreply.example.org>", company)
+    assert not is_agent_author("Dev Jr <ada@example.org>", company)

@@ -11,7 +11,7 @@ from actors.admin import Refused
 from crewlet.broker.settings import ClusterSettings, StreamSettings
 from crewlet.features.monitoring.alarms import Alarm
 from crewlet.features.monitoring.telemetry.gauges import NodeMetrics
-from crewlet.features.supervision.report import troubles
+from crewlet.features.supervision.report import alerts
 from crewlet.turn import Nak, Turn, Unavailable
 from tests.node.operated import COMPANY, Operated, on_nodes
 from tests.node.test_visible_failures import UNTIL_DEAD_S, fails
@@ -159,8 +159,8 @@ def test_a_later_dead_letter_is_news_although_an_older_one_is_open():
             await asyncio.sleep(after_s)
             await one.one("send", handle="dev", text=reason)
             await asyncio.sleep(5)
-            trouble = troubles.of_alarm(msgspec.convert(await one.one("alarms"), Alarm))
-            due = troubles.due([trouble], told, trouble.keys, one.node.clock.now())
+            trouble = alerts.of_alarm(msgspec.convert(await one.one("alarms"), Alarm))
+            due = alerts.due([trouble], told, trouble.keys, one.node.clock.now())
             told.update(dict.fromkeys(trouble.keys))
             return bool(due)
 

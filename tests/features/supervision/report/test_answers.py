@@ -12,7 +12,7 @@ from crewlet.agents.models.scripted import Step
 from crewlet.cli.common.history import parse_moment
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.features.supervision.report import text
 from crewlet.features.supervision.report.finished import finished, last_checks
 from crewlet.features.supervision.report.results import (
@@ -125,7 +125,7 @@ def test_answers_take_no_room_from_what_needs_a_person():
 def test_a_conflict_is_not_called_a_failed_check():
     at = datetime(2027, 1, 1, tzinfo=UTC)
     item = Closed("ENG-1", "Fix it", "done", "dev", 0.0, at, at)
-    found = Finding(verdict="failed", head="5e0c41d7a", text="Conflict.", reason="conflict")
+    found = CheckResult(verdict="failed", head="5e0c41d7a", text="Conflict.", reason="conflict")
     row = Landing(repo="app", work=Work(seat="dev", branch="b", check=found), state="failed")
     checks = last_checks([], {"ENG-1": row})
     assert finished(item, checks, is_known=True).text == "conflict on 5e0c41d"

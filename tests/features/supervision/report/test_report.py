@@ -16,13 +16,13 @@ from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import Item, Landing
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.stalls import survey
 from crewlet.features.maintenance.retention.keepers import NodeRetention
 from crewlet.features.monitoring.alarms import feature as alarms
 from crewlet.features.outbound.hook import post_notice
-from crewlet.features.supervision.report import text, troubles
+from crewlet.features.supervision.report import alerts, text
 from crewlet.features.supervision.report.feature import VERBS
 from crewlet.features.supervision.report.reader import Reader
 from crewlet.features.supervision.report.results import CompanyReport
@@ -63,7 +63,7 @@ def down(request):
 async def merged(night):
     """The node writes this row before it closes the item."""
     item = await night.item()
-    found = Finding(verdict="merged", head="5e0c41d7a", merge="9a1c07e55", text="Merged.")
+    found = CheckResult(verdict="merged", head="5e0c41d7a", merge="9a1c07e55", text="Merged.")
     work = Work(seat="dev", branch="crewlet/dev/eng-1", check=found)
     row = Landing(repo="app", work=work, state="merged", items=(Item(item.key, item.id),))
     await LandingStore(night.first.node.broker.store).write(None, row, 0)
@@ -306,9 +306,9 @@ def test_an_alarm_is_forgotten_after_an_hour_without_it():
     now = datetime(2030, 1, 1, tzinfo=UTC)
     told = {"a": None}
     for minute, present in [(0, ""), (59, "a"), (60, ""), (119, "")]:
-        told = troubles.remembered(told, set(present), now + timedelta(minutes=minute))
+        told = alerts.remembered(told, set(present), now + timedelta(minutes=minute))
         assert "a" in told
-    assert troubles.remembered(told, set(), now + timedelta(minutes=120)) == {}
+    assert alerts.remembered(told, set(), now + timedelta(minutes=120)) == {}
 
 
 @pytest.mark.parametrize(

@@ -26,22 +26,22 @@ from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError
 from crewlet.features.landing.checks.background.leftovers import LeftoverFinder, has_mail, is_idle
 from crewlet.features.landing.checks.consent import answers
-from crewlet.features.landing.checks.consent.hints import tell_on_items
+from crewlet.features.landing.checks.consent.hints import post_on_items
 from crewlet.features.landing.checks.consent.watch import LineageWatch
 from crewlet.features.landing.checks.git.repositories import is_same_repo
-from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.checks.git.runner import Tips
 from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs, pull_inputs, retries
 from crewlet.features.landing.checks.machine.consent import Consent
-from crewlet.features.landing.checks.machine.landing import ENDED, PAUSED, Landing, Mender
-from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.features.landing.checks.machine.landing import ENDED_STATES, PAUSED, Fixer, Landing
+from crewlet.features.landing.checks.machine.verdict import CheckResult, one_line
 from crewlet.features.landing.checks.merging.by_hand import MergesByHand
 from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
 from crewlet.features.landing.checks.merging.merger import Merger
-from crewlet.features.landing.checks.merging.moves import take_moves
+from crewlet.features.landing.checks.merging.moves import apply_moves_back
 from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.landing.checks.turn import reviewer
-from crewlet.features.landing.checks.turn.claims import can_mend
+from crewlet.features.landing.checks.turn.claims import can_fix_failures
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import SeatView
 
@@ -57,7 +57,7 @@ WAIT_AFTER_HOLD_S: Final = 10.0
 RETRY_WAITS_S: Final = (5.0, 10.0, 30.0, 60.0, 120.0, *[300.0] * 11)
 """The waits after errors such as an unreachable repository. After that hour a person is asked."""
 
-RECHECKS_AT_ONCE: Final = 2
+MAX_CONCURRENT_RECHECKS: Final = 2
 """How many of a seat's branches that are not yet approved may be checked at once."""
 
 _IDLE_STATES: Final = ("pushed", "passed", "declined", "submitted")
@@ -85,24 +85,24 @@ class Lander:
         self._loaded_at = 0.0
         self._has_watched = False
         self._lineage_watch = LineageWatch(controller)
-        self._rechecks = asyncio.Semaphore(RECHECKS_AT_ONCE)
+        self._rechecks = asyncio.Semaphore(MAX_CONCURRENT_RECHECKS)
 
     async def run(self) -> None:
         await self._controller.load()
 
-        await answers.take_published(self._controller)
+        await answers.apply_published(self._controller)
         self._loaded_at = self._now()
         # This runs separately from `_run_round`, so that a slow fetch delays no person's answer.
         watch = partial(
             self._watch_bases, MergesByHand(self._controller), LeftoverFinder(self._controller)
         )
         bases = Chore(f"bases {self._seat}", watch, FULL_ROUND_EVERY_S)
-        looks = Chore(
+        rounds = Chore(
             f"landings {self._seat}", self._run_round, ROUND_EVERY_S, wake=self._controller.changed
         )
         watching = self._host.chores.create_task(bases)
         try:
-            await self._host.chores.run(looks)
+            await self._host.chores.run(rounds)
         finally:
             await cancel_and_wait(watching, *self._tasks.values())
 
@@ -110,10 +110,10 @@ class Lander:
         """Look for work that a person has merged by hand, and for work that was left over."""
         if self._has_watched:  # not at the start, when the lander may have a merge to end
             with self._logging_errors(), suppress(Fenced):  # the lander is about to be stopped
-                await merges.look()
+                await merges.record_merges()
         self._has_watched = True
         with self._logging_errors(), suppress(Fenced):
-            await leftovers.look()
+            await leftovers.sweep()
 
     async def _run_round(self) -> None:
         """Do one round: take people's answers, and move each open branch on.
@@ -127,15 +127,15 @@ class Lander:
         with self._logging_errors():
             if is_full and landings:
                 await self._controller.load()
-                await answers.take_ahead(self._controller)
-            await answers.take_all(self._controller)
+                await answers.apply_from_mailbox(self._controller)
+            await answers.apply_new_answers(self._controller)
         for landing in list(landings.values()):
             if is_full or landing.effects or landing.moves or landing.state not in _IDLE_STATES:
                 with self._logging_errors():
                     await self._take_next_step(landing, is_full=is_full)
         for landing in list(landings.values()) if is_full else ():
             with self._logging_errors():
-                await tell_on_items(self._host, landing)
+                await post_on_items(self._host, landing)
         self._hold_ended_at = {
             id: since for id, since in self._hold_ended_at.items() if id in landings
         }
@@ -158,8 +158,8 @@ class Lander:
             landing = await controller.apply(landing)
         spec = self._host.company().workspaces.get(self._seat)
         if landing.has_pull and not landing.is_for_forge(spec):
-            landing = await controller.apply(landing, pull_inputs.Left())
-        if landing.state in ENDED:
+            landing = await controller.apply(landing, pull_inputs.PullDetached())
+        if landing.state in ENDED_STATES:
             return
         landing = await self._apply_moves_back(landing)
         is_moved = spec is not None and not is_same_repo(self._host, spec.repo, landing.repo)
@@ -167,30 +167,34 @@ class Lander:
             await controller.apply(landing, inputs.Withdrawn())
         elif lost := await self._lost_items(landing):
             await controller.apply(landing, inputs.Withdrawn(lost))
-        elif consent := await self._consent_that_ends_yes(landing):
+        elif consent := await self._consent_that_voids_approval(landing):
             await controller.apply(landing, inputs.ActsRead(consent))
         elif landing.state == "waiting":
             if not await self._store_hold(landing):
-                await self._lineage_watch.look(landing, spec.merge, is_full=is_full)
+                await self._lineage_watch.refresh_request(landing, spec.merge, is_full=is_full)
         elif landing.state == "declined" and not landing.stopped_by:  # its request has expired
-            await self._lineage_watch.look(landing, spec.merge, is_full=bool(landing.items))
+            await self._lineage_watch.refresh_request(
+                landing, spec.merge, is_full=bool(landing.items)
+            )
         elif (review := landing.open_review) and review.reviewer == spec.reviewer:
-            if opinion := await reviewer.verdict_on(self._host, landing, review):
-                rounds = spec.check_retries if can_mend(self._host.company(), self._seat) else 0
-                await controller.apply(landing, inputs.Reviewed(opinion, rounds))
+            if finished_review := await reviewer.verdict_on(self._host, landing, review):
+                rounds = (
+                    spec.check_retries if can_fix_failures(self._host.company(), self._seat) else 0
+                )
+                await controller.apply(landing, inputs.Reviewed(finished_review, rounds))
                 controller.changed.set()
         elif landing.id not in self._tasks and await self._is_due(landing, is_full=is_full):
             self._start(landing)
 
-    async def _consent_that_ends_yes(self, landing: Landing) -> Consent | None:
+    async def _consent_that_voids_approval(self, landing: Landing) -> Consent | None:
         """Return what people have done if that ends the landing's yes.
 
         With an open pull request, the task that reads the forge does this.
         """
-        if landing.yes is None or (landing.pull is not None and landing.pull.state == "open"):
+        if landing.approval is None or (landing.pull is not None and landing.pull.state == "open"):
             return None
         consent = await read_consent(self._host, landing, exact=False)
-        return consent if consent.ending(landing.yes) else None
+        return consent if consent.act_that_voids(landing.approval) else None
 
     async def _apply_moves_back(self, landing: Landing) -> Landing:
         """Apply the moves of its items back to `todo` or `doing`, except a running turn's own."""
@@ -199,20 +203,20 @@ class Lander:
                 landing = await apply(None)  # a turn may have claimed it again since the look began
                 for move in () if is_in_turn(self._controller, landing) else landing.moves:
                     landing = await apply(inputs.MovedBack(move))
-        return await take_moves(self._controller, landing)
+        return await apply_moves_back(self._controller, landing)
 
     async def _lost_items(self, landing: Landing) -> tuple[str, ...]:
         """Return the keys of the branch's items that were closed or taken from the seat.
 
         An exact read costs a write to the tracker's log. So it is made only to confirm a cheap one.
         """
-        if not await HoldFinder(self._host, self._seat, exact=False).lost(landing):
+        if not await HoldFinder(self._host, self._seat, exact=False).lost_items(landing):
             return ()
-        return await HoldFinder(self._host, self._seat, exact=True).lost(landing)
+        return await HoldFinder(self._host, self._seat, exact=True).lost_items(landing)
 
     async def _store_hold(self, landing: Landing) -> bool:
         """If an item holds the work, as with an open question, store that and return True."""
-        hold = await HoldFinder(self._host, self._seat, exact=False).on_items(landing)
+        hold = await HoldFinder(self._host, self._seat, exact=False).hold_on_items(landing)
         if hold is not None:
             async with self._controller.locked(landing) as apply:
                 if self._controller.landings.get(landing.id) == landing:
@@ -229,7 +233,7 @@ class Lander:
         if landing.state == "approved":
             return not landing.in_turn
         turns = self._host.turns.all_of(self._seat)
-        if any(turn.conversation == landing.source.conversation for turn in turns):
+        if any(turn.conversation == landing.last_turn.conversation for turn in turns):
             self._hold_ended_at.pop(landing.id, None)
             return False
         if landing.state == "reviewing":
@@ -243,7 +247,7 @@ class Lander:
     async def _has_hold_ended(self, landing: Landing) -> bool:
         """Whether the hold has ended, and no turn is going to take up the work."""
         since = self._hold_ended_at.setdefault(landing.id, self._now())
-        if hold := await HoldFinder(self._host, self._seat, exact=False).on_items(landing):
+        if hold := await HoldFinder(self._host, self._seat, exact=False).hold_on_items(landing):
             del self._hold_ended_at[landing.id]
             if hold != landing.hold:
                 await self._store_hold(landing)
@@ -262,7 +266,7 @@ class Lander:
             return False
         if not (landing.items or landing.is_claimed or await is_idle(self._host, landing)):
             return False  # a further turn may follow, so the work may be only half done
-        return await HoldFinder(self._host, self._seat, exact=False).first(landing) is None
+        return await HoldFinder(self._host, self._seat, exact=False).first_hold(landing) is None
 
     # -- checking and merging -----------------------------------------------------------
 
@@ -295,7 +299,7 @@ class Lander:
             await asyncio.sleep(wait_s)
         with self._logging_errors():
             refusal = f"Not merged: {reason}. Remove the cause, and then say yes."
-            await self._controller.apply(landing, inputs.Refused(landing.head, refusal))
+            await self._controller.apply(landing, inputs.PushRefused(landing.head, refusal))
 
     async def _check_if_due(self, landing: Landing) -> None:
         """Check and merge the branch if its state still calls for that."""
@@ -325,7 +329,7 @@ class Lander:
         if not tips.head or not tips.base:
             missing = tips.base_name if tips.head else landing.branch
             await merger.apply(
-                inputs.Refused(landing.head, f"Not merged: there is no branch {missing}.")
+                inputs.PushRefused(landing.head, f"Not merged: there is no branch {missing}.")
             )
             return
         if tips.head != landing.head:
@@ -360,27 +364,29 @@ async def check_again(host: Host, merger: Merger, tips: Tips) -> None:
     A failure that would go to a person may get a second try first.
     """
     landing = merger.landing
-    found = await merger.attempt(tips, landing.check)
-    if _who_must_fix(host, landing, found) == "person" and retries.needs_second_try(
-        found, landing.check
+    check_result = await merger.attempt(tips, landing.check)
+    if _who_must_fix(host, landing, check_result) == "person" and retries.needs_second_try(
+        check_result, landing.check
     ):
-        found = await merger.attempt(await merger.fetch(landing.base), found)
-    if found.verdict == "failed":
-        await merger.apply(inputs.Failed(found, _who_must_fix(host, landing, found), in_turn=False))
+        check_result = await merger.attempt(await merger.fetch(landing.base), check_result)
+    if check_result.verdict == "failed":
+        await merger.apply(
+            inputs.Failed(check_result, _who_must_fix(host, landing, check_result), in_turn=False)
+        )
 
 
-def _who_must_fix(host: Host, landing: Landing, check_result: Finding) -> Mender:
+def _who_must_fix(host: Host, landing: Landing, check_result: CheckResult) -> Fixer:
     """Return who must act on a failure: the agent if it can, and else the node or a person.
 
     An undo needs no model, so only a person gives a revert to the agent.
     """
     if (
         check_result.reason != "base"
-        and can_mend(host.company(), landing.seat)
+        and can_fix_failures(host.company(), landing.seat)
         and not landing.is_nodes_revert
     ):
         return "agent"
-    return retries.mender_of(check_result, landing.rechecks + 1)
+    return retries.fixer_of(check_result, landing.rechecks + 1)
 
 
 def job_for(controller: LandingController, landing: Landing) -> Job:
@@ -390,8 +396,8 @@ def job_for(controller: LandingController, landing: Landing) -> Job:
     return Job(
         agents=controller.host.agents(),
         seat=SeatView(handle=seat.handle, name=seat.name, email=seat.email),
-        id=landing.source.origin.turn_id,
-        traceparent=landing.source.origin.traceparent,
+        id=landing.last_turn.origin.turn_id,
+        traceparent=landing.last_turn.origin.traceparent,
         fence=controller.fence,
-        is_trusted=landing.source.is_trusted,
+        is_trusted=landing.last_turn.is_trusted,
     )

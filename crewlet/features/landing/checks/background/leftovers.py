@@ -39,7 +39,7 @@ class LeftoverFinder:
         self._is_loaded = False
         self._compared: set[tuple[str, str]] = set()  # the (base, head) that were found unmerged
 
-    async def look(self) -> None:
+    async def sweep(self) -> None:
         """Offer stranded branches, note those whose task has ended, and clear the gone ones."""
         controller = self._controller
         spec = self._host.company().workspaces.get(self._seat)
@@ -49,15 +49,18 @@ class LeftoverFinder:
             await self._load()
         for landing in list(controller.landings.values()):
             if landing.state == "held":
-                await self._offer_if_stranded(landing)
+                await self._ask_if_stranded(landing)
         for landing in list(controller.unmerged.values()):
-            if landing.left_at is not None and self._host.clock.now() - landing.left_at > WATCH_FOR:
+            if (
+                landing.left_over_at is not None
+                and self._host.clock.now() - landing.left_over_at > WATCH_FOR
+            ):
                 del controller.unmerged[landing.id]
-        landings = list(filter(leftover_rules.is_at_rest, controller.unmerged.values()))
+        landings = list(filter(leftover_rules.needs_further_turn, controller.unmerged.values()))
         landings = [
             landing
             for landing in landings
-            if landing.left_at or await self._has_task_ended(landing)
+            if landing.left_over_at or await self._has_task_ended(landing)
         ]
         gone = []
         if in_this_repo := [
@@ -67,7 +70,7 @@ class LeftoverFinder:
         for landing in landings:
             if landing in gone:
                 await self._apply(landing, inputs.Cleared())
-            elif landing.left_at is None:
+            elif landing.left_over_at is None:
                 await self._apply(landing, await self._input_after_task(landing))
 
     async def _load(self) -> None:
@@ -75,35 +78,35 @@ class LeftoverFinder:
         controller = self._controller
         now = self._host.clock.now()
         for entry in await controller.store.unmerged(self._seat):
-            if not entry.is_left or now - entry.at <= WATCH_FOR:
+            if not entry.is_left_over or now - entry.at <= WATCH_FOR:
                 await controller.load_unmerged(entry.id)
 
         self._is_loaded = True
 
-    async def _offer_if_stranded(self, landing: Landing) -> None:
+    async def _ask_if_stranded(self, landing: Landing) -> None:
         """Ask a person about a branch that waits for a colleague's reply which no turn will read.
 
         The questions are read before the mailbox. A closed question's reply has reached the mailbox
         by then, so an empty mailbox proves that it is gone.
         """
-        channels = await colleagues.unsettled(self._host, landing)
+        channels = await colleagues.unsettled_questions(self._host, landing)
         if not channels or any(one.state != "closed" for one in channels):
             return
         if landing.has_pull and any(
-            colleagues.came_during(one, landing.source) for one in channels
+            colleagues.came_during(one, landing.last_turn) for one in channels
         ):
             return  # a review could then merge it, without the reviewer seeing that reply
-        if await HoldFinder(self._host, self._seat, exact=False).on_items(landing):
+        if await HoldFinder(self._host, self._seat, exact=False).hold_on_items(landing):
             return
         if await is_idle(self._host, landing):
-            ids = (*landing.source.given_up, *(one.id for one in channels))
-            await self._apply(landing, inputs.Stranded(ids, may_have_guests(self._host)))
+            ids = (*landing.last_turn.abandoned_questions, *(one.id for one in channels))
+            await self._apply(landing, inputs.Stranded(ids, may_have_outsider_text(self._host)))
 
     async def _has_task_ended(self, landing: Landing) -> bool:
         """Whether the branch's task is over: no item, question or message can lead to a turn."""
         if {"todo", "doing"} & await self._item_states(landing):
             return False
-        channels = await colleagues.unsettled(self._host, landing)
+        channels = await colleagues.unsettled_questions(self._host, landing)
         return all(one.state == "closed" for one in channels) and await is_idle(self._host, landing)
 
     async def _input_after_task(self, landing: Landing) -> inputs.Input:
@@ -145,7 +148,7 @@ class LeftoverFinder:
         await self._controller.load_unmerged(landing.id)
 
 
-def may_have_guests(host: Host) -> bool:
+def may_have_outsider_text(host: Host) -> bool:
     """Whether an outsider could have written on an item. Only a turn knows if one did."""
     return any(spec.forge for spec in host.company().workspaces.values())
 
@@ -170,7 +173,7 @@ async def _is_suspended(host: Host, landing: Landing) -> bool:
     for origin in (run.origin for run in host.runs.of(landing.seat) if not asked_merge_of(run)):
         if origin.conversation_identity in landing.conversations:
             return True
-        if await colleagues.continues(host, landing.seat, origin.turn_id, landing.source):
+        if await colleagues.continues(host, landing.seat, origin.turn_id, landing.last_turn):
             return True
     return False
 

@@ -28,14 +28,14 @@ from crewlet.errors import CrewletError
 from crewlet.features.landing.checks.git.own_checkout import checkouts_of
 from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.storage.landings import KEPT, LandingStore
+from crewlet.features.landing.checks.storage.landings import RETENTION, LandingStore
 from crewlet.framework.feature import Host
 
 KEEP_MERGED_BRANCH: Final = timedelta(days=7)
 """How long a merged branch is kept before it is deleted."""
 
-FIRST_TIDY_S: Final = 120.0
-TIDY_EVERY_S: Final = 6 * 3600.0
+FIRST_CLEAN_UP_S: Final = 120.0
+CLEAN_UP_EVERY_S: Final = 6 * 3600.0
 
 BASES: Final = StoreTable(
     LANDINGS,
@@ -57,10 +57,10 @@ async def upkeep(host: Host) -> AsyncIterator[None]:
             # Before the person can switch to another branch.
             await _remember_bases(host, workspaces)
             recover = partial(_recover_merges, host, workspaces)
-            tidy = partial(_tidy, host, workspaces)
+            clean_up = partial(_clean_up, host, workspaces)
             host.chores.start(Chore("cut-merges", recover, None, ends_on_success=True), owner)
             host.chores.start(
-                Chore("repositories", tidy, TIDY_EVERY_S, first_s=FIRST_TIDY_S), owner
+                Chore("repositories", clean_up, CLEAN_UP_EVERY_S, first_s=FIRST_CLEAN_UP_S), owner
             )
         yield
 
@@ -72,7 +72,7 @@ async def _recover_merges(host: Host, workspaces: Workspaces) -> None:
                 await checkout.recover()
 
 
-async def _tidy(host: Host, workspaces: Workspaces) -> None:
+async def _clean_up(host: Host, workspaces: Workspaces) -> None:
     await _remember_bases(host, workspaces)
     await delete_merged_branches(host, workspaces, host.clock.now())
 
@@ -106,7 +106,7 @@ async def delete_merged_branches(host: Host, workspaces: Workspaces, now: dateti
     specs = {seat: spec for seat, spec in host.company().workspaces.items() if spec.merges}
     store = LandingStore(host.store)
     until = now - KEEP_MERGED_BRANCH
-    merges = await store.merged_since(until - KEPT, until) if specs else []
+    merges = await store.merged_since(until - RETENTION, until) if specs else []
     for seat, spec in specs.items():
         own = (one for one in merges if one.seat == seat)
         ids = {one.branch: one.id for one in own if is_same_repo(host, one.repo, spec.repo)}

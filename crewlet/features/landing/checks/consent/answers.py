@@ -1,7 +1,7 @@
 """Applies a person's answer to a request to merge to the branch that it is about.
 
-`take` applies one answer. The other functions find answers: in the stored requests, in a turn's
-messages, or in a mailbox that no turn is reading.
+`apply_answer` applies one answer. The other functions find answers: in the stored requests, in a
+turn's messages, or in a mailbox that no turn is reading.
 
 The request is stored as a run, and the branch's state as a landing. This carries the answer from
 the one to the other, also while the seat is paused. The answer starts no turn of the agent.
@@ -24,7 +24,7 @@ from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Run
 
 
-async def take(controller: LandingController, run: Run) -> None:
+async def apply_answer(controller: LandingController, run: Run) -> None:
     """Apply the answer of the request `run` to its branch, if it has one.
 
     The request is then ended, unless the branch still waits for it or for the merge that it
@@ -44,7 +44,7 @@ async def take(controller: LandingController, run: Run) -> None:
             landing = await controller.apply(landing, decided)
         if landing.request == run.run_id and landing.state in ("waiting", "approved"):
             return
-    await requests.end(controller.host, controller.seat, run.run_id, is_taken=verdict is not None)
+    await requests.end(controller.host, controller.seat, run.run_id, is_applied=verdict is not None)
 
 
 async def _landing_of(
@@ -60,7 +60,7 @@ async def _landing_of(
     return await controller.apply(blank)
 
 
-async def take_all(controller: LandingController) -> None:
+async def apply_new_answers(controller: LandingController) -> None:
     """Apply all new answers, and decline the branches whose request has vanished.
 
     It reads nothing from the store while the seat's requests and branches agree.
@@ -71,12 +71,14 @@ async def take_all(controller: LandingController) -> None:
         if landing.state == "waiting"
     }
     being_merged = {
-        landing.answered for landing in controller.landings.values() if landing.state == "approved"
+        landing.answered_request
+        for landing in controller.landings.values()
+        if landing.state == "approved"
     }
     for run in controller.host.runs.of(controller.seat):
         is_open = waiting.pop(run.run_id, None) is not None and not run.over
         if not is_open and run.run_id not in being_merged:
-            await take(controller, run)
+            await apply_answer(controller, run)
     for landing in waiting.values():  # the loop above has removed all whose request was found
         await _decline_if_unasked(controller, landing)
 
@@ -92,31 +94,31 @@ async def _decline_if_unasked(controller: LandingController, landing: Landing) -
             await apply(inputs.Decided(landing.head, landing.base, verdict, landing.request))
 
 
-async def take_ahead(controller: LandingController) -> None:
+async def apply_from_mailbox(controller: LandingController) -> None:
     """Apply the answers in comments and chat messages that still wait in the seat's mailbox."""
-    await comments.take_ahead(controller)
+    await comments.apply_from_mailbox(controller)
     waiting = (landing for landing in controller.landings.values() if landing.state == "waiting")
-    if conversations := {landing.source.conversation for landing in waiting}:
+    if conversations := {landing.last_turn.conversation for landing in waiting}:
         await controller.host.use(TakeVerdicts).take_ahead(
             controller.seat, conversations, controller.fence
         )
 
 
-async def take_published(controller: LandingController) -> None:
+async def apply_published(controller: LandingController) -> None:
     """Take the stored answers that wait in the mailbox, which may be paused."""
     for run in await controller.host.runs.all(controller.seat):
         if not (run.told and run.end and run.request and run.request.waits_for_lander):
             continue
         if not await controller.host.ledger.worked(controller.seat, [ended_event(run, run.end).id]):
-            await take(controller, run)
+            await apply_answer(controller, run)
 
 
-async def take_from_mail(controller: LandingController, work: PendingTurn) -> None:
+async def apply_from_messages(controller: LandingController, work: PendingTurn) -> None:
     """Apply the answers among a turn's messages, and remove them so that they start no turn."""
     await controller.ready()
     for message in work.messages:
         if (event := event_of(message)).type in ENDS:
             run = await controller.host.runs.find(controller.seat, event.value("run_id", str, ""))
             if run is not None and requests.asked_merge_of(run):
-                await take(controller, run)
+                await apply_answer(controller, run)
                 work.finish([message.id])

@@ -23,13 +23,13 @@ from crewlet.sources.native import BY_MACHINE, NAMESAKE_OF, TRACKER, Change, Del
 from crewlet.storage.statelog.operation_id import derived_op_id
 
 
-async def take(host: Host, delivery: Delivery, change: Change) -> None:
+async def set_if_requested(host: Host, delivery: Delivery, change: Change) -> None:
     """Set `automerge` if the comment asks for it. A crash may repeat the call.
 
     Raises LogRefusal, Rejected and StoreUnavailable.
     """
     consents = host.find(ConsentService)
-    said = str(change.metadata.get("said", ""))
+    text = str(change.metadata.get("said", ""))
     # Only a plain comment can set it. When an issue is reopened on a forge, the text of that change
     # includes comments of other people.
     is_comment = change.event_type.startswith("comment")
@@ -37,8 +37,8 @@ async def take(host: Host, delivery: Delivery, change: Change) -> None:
     is_own_comment = is_comment and change.metadata.keys().isdisjoint((NAMESAKE_OF, BY_MACHINE))
     names = own_names(host.company(), str(change.metadata.get("assignee", "")))
     key = change.conversation.removeprefix(f"{TRACKER}:")
-    why_not = why_no_automerge(said, names, key) if is_own_comment else ""
-    if consents is None or not (why_not or sets_automerge(said, names, key)):
+    why_not = why_no_automerge(text, names, key) if is_own_comment else ""
+    if consents is None or not (why_not or sets_automerge(text, names, key)):
         return
     tracker = TrackerReader(host, exact=False)
     item = await tracker.item(key)

@@ -21,8 +21,8 @@ from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.threads import comments_on
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.acts import Act, CommentEffect
+from crewlet.features.landing.checks.machine.comment_rules import answers_request, is_waiting
 from crewlet.features.landing.checks.machine.landing import HandledComment, Landing
-from crewlet.features.landing.checks.machine.thread import answers_request, is_waiting
 from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.queries import start_of
@@ -40,14 +40,14 @@ from crewlet.turns.runs.state_machine import IllegalInput
 SKIP_REASON: Final = "a yes, a no or courtesy about work that waits for its merge needs no turn"
 
 
-async def take_from_mail(controller: LandingController, work: PendingTurn) -> None:
+async def apply_from_messages(controller: LandingController, work: PendingTurn) -> None:
     """Apply such comments among a turn's messages, and remove those that need no turn."""
     for message in work.messages:
-        if (comment := _comment_in(controller, event_of(message))) and await comment.take():
+        if (comment := _comment_in(controller, event_of(message))) and await comment.apply():
             await skip_message(controller.host, work, message, SKIP_REASON)
 
 
-async def take_ahead(controller: LandingController) -> None:
+async def apply_from_mailbox(controller: LandingController) -> None:
     """Take the comments that wait in the mailbox of a paused, held or busy seat."""
     host = controller.host
     keys = {
@@ -57,7 +57,7 @@ async def take_ahead(controller: LandingController) -> None:
         for key in landing.keys
     }
     handled_ids = {
-        one.event_id for landing in controller.landings.values() for one in landing.taken
+        one.event_id for landing in controller.landings.values() for one in landing.handled_comments
     }
     if not keys:
         return
@@ -69,7 +69,7 @@ async def take_ahead(controller: LandingController) -> None:
                     continue
                 if (
                     not await host.ledger.worked(controller.seat, [event.id])
-                    and await comment.take()
+                    and await comment.apply()
                 ):
                     await _mark_handled(controller, event.id)
 
@@ -112,7 +112,7 @@ class _Comment:
         self._act = act_in(found, self._host.company())
         self._position = start_of(native.position_of(found))
 
-    async def take(self) -> bool:
+    async def apply(self) -> bool:
         """Apply the comment to the item's passed branches. Return True if it needs no turn."""
         logs = self._host.state_logs
         # From now on, even a cheap read of the tracker must include this comment.
@@ -139,13 +139,13 @@ class _Comment:
         `is_only` says that no other branch of the item waits for its merge.
         """
         post, effect, answers = await self._read(landing)
-        if post is None or post.reading is None:
+        if post is None or post.parsed is None:
             return False
         # Otherwise the comment came with another change of the item, which needs a turn.
         is_only_comment = self._notification.event_type.startswith("comment")
-        if post.reading.meaning == "words":
+        if post.parsed.meaning == "words":
             return is_only_comment and await self._was_stored_as_answer(landing)
-        if effect == "answer" or not (is_only or post.reading.run_id):
+        if effect == "answer" or not (is_only or post.parsed.run_id):
             effect = "words"  # no other request has taken it, or it may mean two branches
         # An operator who has the name of the work's seat cannot approve that work.
         if effect == "yes" and self._act.namesake_of == landing.seat:
@@ -154,7 +154,7 @@ class _Comment:
             effect = await self._earlier_answer(landing) or await self._apply(
                 landing, post, effect, answers=answers
             )
-            await hints.tell_on_items(self._host, await self._controller.apply(landing))
+            await hints.post_on_items(self._host, await self._controller.apply(landing))
         if effect == "words" or not is_only_comment:
             return False
         # Courtesy is withheld only from a model. A user's own code may want each comment.
@@ -167,23 +167,29 @@ class _Comment:
         """
         # Judge the comment as if it were new. After a crash, the landing may have noted it as taken
         # while the request is still open.
-        others = tuple(one for one in landing.taken if one.position != self._position)
+        others = tuple(one for one in landing.handled_comments if one.position != self._position)
         reads = ReadCache(self._host, exact=False)
-        posts, thread = await comments_on(reads, replace(landing, taken=others), self.key)
+        posts, thread = await comments_on(
+            reads, replace(landing, handled_comments=others), self.key
+        )
         if (post := next((one for one in posts if one.position == self._position), None)) is None:
             return None, "words", False
         if not (self._act.person and self._act.said):  # no person has written it themselves
-            return post, "courtesy" if post.handled == "courtesy" else "words", False
-        known = next((one.effect for one in landing.taken if one.position == self._position), None)
-        return post, known or post.handled, answers_request(landing, thread, post)
+            return post, "courtesy" if post.handled_as == "courtesy" else "words", False
+        known = next(
+            (one.effect for one in landing.handled_comments if one.position == self._position), None
+        )
+        return post, known or post.handled_as, answers_request(landing, thread, post)
 
     async def _was_stored_as_answer(self, landing: Landing) -> bool:
         """Whether this comment was already stored as a yes or a no.
 
         It then stays one, even if its text would be read as words today.
         """
-        taken = (one.effect for one in landing.taken if one.event_id == self._event.id)
-        return next(taken, await self._earlier_answer(landing)) in ("yes", "no")
+        stored_effects = (
+            one.effect for one in landing.handled_comments if one.event_id == self._event.id
+        )
+        return next(stored_effects, await self._earlier_answer(landing)) in ("yes", "no")
 
     async def _earlier_answer(self, landing: Landing) -> CommentEffect | None:
         """Return the answer that an earlier delivery of this comment gave to the request."""
@@ -209,12 +215,12 @@ class _Comment:
             answer="yes" if effect == "yes" else "no",
             at=at,
             by=post.by,
-            text=post.reading.reason if post.reading else "",
+            text=post.parsed.reason if post.parsed else "",
             event_id=self._event.id,
         )
         if answers and await self._answer(landing, handled, verdict):
             return effect
-        if handled in landing.taken:
+        if handled in landing.handled_comments:
             return effect
         decided = inputs.Decided(landing.head, landing.base, verdict)
         with suppress(inputs.Stale):  # a command needs no request

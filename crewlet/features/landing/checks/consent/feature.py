@@ -38,7 +38,7 @@ async def setup(host: Host) -> Parts:
     host.closers.push_async_callback(recorder.stop)
     host.queue.add_preparer(partial(mentions.before_publish, host))
     consents = ConsentService(host, recorder)
-    hooks = TurnHooks(answers=(recorder.take_messages,), wrap=(recorder.wrap,))
+    hooks = TurnHooks(answers=(recorder.record_messages,), wrap=(recorder.wrap,))
     sweeper = Singleton(
         "lineage",
         partial(_sweep, host),

@@ -18,8 +18,8 @@ from crewlet.features.approvals.grammar import ParsedComment, read_comment
 from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.consent import automerge_comment
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.acts import second_of
-from crewlet.features.landing.checks.machine.thread import is_waiting
+from crewlet.features.landing.checks.machine.acts import whole_seconds
+from crewlet.features.landing.checks.machine.comment_rules import is_waiting
 from crewlet.features.landing.checks.people.holds import TASK_FIELDS
 from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
@@ -35,12 +35,12 @@ from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import LogRefusal
 
-_WORDS: Final = ParsedComment("words")
+_PLAIN_COMMENT: Final = ParsedComment("words")
 
 log = structlog.get_logger(__name__)
 
 
-async def answer(host: Host, delivery: Delivery) -> None:
+async def handle_change(host: Host, delivery: Delivery) -> None:
     """Handle the notification of a change to an item: set `automerge`, or reply on a goal.
 
     An error of the tracker is only logged, so that it does not hold up the waking of seats. The
@@ -48,13 +48,13 @@ async def answer(host: Host, delivery: Delivery) -> None:
     """
     host.state_logs.raise_floor(Position.parse(delivery.position))
     try:
-        await automerge_comment.take(host, delivery, delivery.changes[0])
-        await _answer(host, delivery, delivery.changes[0])
+        await automerge_comment.set_if_requested(host, delivery, delivery.changes[0])
+        await _reply_on_goal(host, delivery, delivery.changes[0])
     except (Rejected, LogRefusal) as error:
         log.warning("goal_not_answered", position=delivery.position, error=str(error))
 
 
-async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
+async def _reply_on_goal(host: Host, delivery: Delivery, change: Change) -> None:
     """If the item is a goal with parts under `auto`, confirm a yes or explain how to give one."""
     company = host.company()
     if all(spec.merge != "auto" for spec in company.workspaces.values()):
@@ -73,7 +73,7 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     if PLAN in fields or (goal.plan and goal.plan.waits):
         return  # `crewlet approve` would answer the plan
     is_edit = not fields.keys().isdisjoint(TASK_FIELDS)
-    parsed = _WORDS if is_edit else _parse_comment(host, goal, fields["comment"].new)
+    parsed = _PLAIN_COMMENT if is_edit else _parse_comment(host, goal, fields["comment"].new)
     approvers = list(dict.fromkeys(one for seat in seats for one in company.approvers_of(seat)))
     approvers = list(host.disabled.without(approvers))
     # The person wrote it themselves, and their login is not also an agent's handle.
@@ -93,7 +93,7 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
         return  # the comment holds no part, or the node has already explained how to free them
     else:
         tag = GOAL_STEP
-        text = sentences.goal_step(key, approvers)
+        text = sentences.how_to_release_parts(key, approvers)
     writer = ItemWriter(host.state_logs, goal.assignee or "", tag, outsider=False)
     await writer.comment(derived_op_id(at, delivery.position, step="goal"), key=key, text=text)
 
@@ -102,9 +102,9 @@ def _parse_comment(host: Host, goal: Detail, number: str | None) -> ParsedCommen
     """Return what the goal's comment `number` means. Thanks that answer a question are words."""
     comment = next((one for one in goal.comments if str(one.number) == number), None)
     if comment is None:
-        return _WORDS
+        return _PLAIN_COMMENT
     read = read_comment(comment.text, own_names(host.company(), goal.assignee or ""), goal.key)
-    return _WORDS if read.meaning == "courtesy" and comment.answers else read
+    return _PLAIN_COMMENT if read.meaning == "courtesy" and comment.answers else read
 
 
 async def _has_request(host: Host, goal: Detail, at: datetime) -> bool:
@@ -112,7 +112,9 @@ async def _has_request(host: Host, goal: Detail, at: datetime) -> bool:
     return any(map(is_waiting, await LandingStore(host.store).of_item(goal.id))) or any(
         run.origin.conversation_identity == f"{TRACKER}:{goal.key}"
         for run in await host.runs.all()
-        if run.request and second_of(run.opened_at) <= at and (run.end is None or run.end.at >= at)
+        if run.request
+        and whole_seconds(run.opened_at) <= at
+        and (run.end is None or run.end.at >= at)
     )
 
 

@@ -20,10 +20,10 @@ from crewlet.features.approvals.namesakes import namesake_of
 from crewlet.features.landing.checks.lineage.reader import consent_from
 from crewlet.features.landing.checks.lineage.threads import merge_mode_of
 from crewlet.features.landing.checks.machine.advice import Audience
+from crewlet.features.landing.checks.machine.comment_rules import is_waiting
 from crewlet.features.landing.checks.machine.consent import name_of_item
 from crewlet.features.landing.checks.machine.hint import Hint, Situation, for_reply, hints
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.thread import is_waiting
 from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.landing.checks.people.tracker_reader import ItemRecord, TrackerReader
@@ -66,12 +66,12 @@ async def hints_on(
         approvers = [one for one in approvers if one != namesake]
     audience = Audience(approvers, logins or {})
     found = hints(landing, situation, audience)
-    if found and await has_several(host, landing, record.item.id, key):
-        found = hints(landing, situation, replace(audience, has_several=True))
+    if found and await has_other_requests(host, landing, record.item.id, key):
+        found = hints(landing, situation, replace(audience, has_other_requests=True))
     return found, record
 
 
-async def has_several(host: Host, landing: Landing, item_id: str, key: str) -> bool:
+async def has_other_requests(host: Host, landing: Landing, item_id: str, key: str) -> bool:
     """Whether a yes on the item could also mean another branch or another request."""
     landings = await LandingStore(host.store).of_item(item_id)
     return any(one.id != landing.id and is_waiting(one) for one in landings) or any(
@@ -90,7 +90,7 @@ def _is_for(landing: Landing, run: Run) -> bool:
     return run.run_id == landing.request or (asked is not None and asked.landing == landing.id)
 
 
-async def tell_after_reply(host: Host, handle: str, item: Detail, op_id: str) -> None:
+async def post_after_reply(host: Host, handle: str, item: Detail, op_id: str) -> None:
     """Post the hint below the seat's answer, if a person has last written on the item itself."""
     for landing in await LandingStore(host.store).of_item(item.id):
         if landing.seat == handle and is_waiting(landing):
@@ -101,25 +101,25 @@ async def tell_after_reply(host: Host, handle: str, item: Detail, op_id: str) ->
 
 
 async def _post(host: Host, landing: Landing, key: str, hint: Hint, op_id: str) -> None:
-    is_outsiders = not landing.source.is_trusted
+    is_outsiders = not landing.last_turn.is_trusted
     writer = ItemWriter(host.state_logs, landing.seat, hint.tag, outsider=is_outsiders)
     await writer.comment(op_id, key=key, text=hint.text)
 
 
-async def tell_on_items(host: Host, landing: Landing) -> None:
+async def post_on_items(host: Host, landing: Landing) -> None:
     """Post each due hint on the work's items, unless it is there or a reply will have it."""
     for key in landing.keys if is_waiting(landing) else ():
         found, record = await hints_on(host, landing, key)
         for hint in (one for one in found if not one.post.thread):
-            if _is_told(hint, record) or await awaits_reply(host, landing, hint, record):
+            if _is_posted(hint, record) or await awaits_reply(host, landing, hint, record):
                 continue
             op_id = derived_op_id(
-                max(hint.since, hint.post.at), landing.id, key, hint.way, step="hint"
+                max(hint.since, hint.post.at), landing.id, key, hint.next_step, step="hint"
             )
             await _post(host, landing, key, hint, op_id)
 
 
-def _is_told(hint: Hint, record: ItemRecord) -> bool:
+def _is_posted(hint: Hint, record: ItemRecord) -> bool:
     """Whether the node has already given this advice on the item."""
     return any(
         one.turn == hint.tag
@@ -138,7 +138,7 @@ async def awaits_reply(
     """
     post = hint.post
     is_overdue = host.clock.now() - (post.read_at or post.at) > REPLY_WITHIN
-    if is_overdue or not (hint.follows_words and landing.source.posts):
+    if is_overdue or not (hint.follows_agent_reply and landing.last_turn.posts_answer):
         return False
     if (latest := _latest_reply(landing, record)) > post.position:
         return posted is not None and latest > posted
@@ -161,7 +161,7 @@ async def _has_turn_ended(host: Host, landing: Landing, key: str, position: int)
     The turn may run on another node, so the mailbox is checked: a message stays until its turn
     ends.
     """
-    if any(item.key == key and item.read < position for item in landing.items):
+    if any(item.key == key and item.read_position < position for item in landing.items):
         return False
     for message in await host.broker.peek(topics.inbox_of(landing.seat), MAX_BATCH):
         with suppress(CorruptEvent):

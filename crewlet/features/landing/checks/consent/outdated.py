@@ -8,8 +8,8 @@ from actors.admin import Refused
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import read_for_review
 from crewlet.features.landing.checks.machine import inputs, sentences
-from crewlet.features.landing.checks.machine.acts import listing_of
-from crewlet.features.landing.checks.machine.landing import ENDED, Landing
+from crewlet.features.landing.checks.machine.acts import digest_of_acts
+from crewlet.features.landing.checks.machine.landing import ENDED_STATES, Landing
 from crewlet.features.landing.checks.merging.controller import LandingController, LandingControllers
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.checks.storage.landings import LandingStore
@@ -25,8 +25,10 @@ async def current_request(
     objection. Refusing the old request then refuses the new one. Approving it raises Refused.
     """
     landings = await LandingStore(host.store).open(handle)
-    landing = next((one for one in landings if run_id in (one.request, *one.outdated)), None)
-    if landing is None or landing.state in ENDED:
+    landing = next(
+        (one for one in landings if run_id in (one.request, *one.outdated_requests)), None
+    )
+    if landing is None or landing.state in ENDED_STATES:
         return run_id
     if not is_yes:
         return landing.request if landing.state == "waiting" else run_id
@@ -34,11 +36,11 @@ async def current_request(
     controllers = host.find(LandingControllers)
     if controllers is None or (controller := controllers.latest(handle)) is None:
         raise Refused("not_so", f"{handle} is just starting; try again", exit=1)
-    await expect_shown(controller, landing, run_id=run_id, by=by, shown=shown)
+    await show_objections_or_refuse(controller, landing, run_id=run_id, by=by, shown=shown)
     return run_id
 
 
-async def expect_shown(
+async def show_objections_or_refuse(
     controller: LandingController, landing: Landing, *, run_id: str, by: str, shown: str
 ) -> Landing:
     """Raise Refused if a yes would pass over an objection that the approver was not shown.
@@ -59,16 +61,16 @@ async def expect_shown(
     async with controller.locked(landing) as apply:
         landing = await apply(None)  # no input: this reads the stored state
         consent, objections = await read_for_review(ReadCache(controller.host, exact=True), landing)
-        if why := sentences.not_kept(objections, giver):
+        if why := sentences.why_unapprovable(objections, giver):
             raise Refused("not_so", why)
-        has_read_all = shown == listing_of(objections)
-        needed = {one.id for one in consent.words if not (has_read_all or one.by == giver)}
-        unseen = needed - landing.shown.keys()
+        has_read_all = shown == digest_of_acts(objections)
+        needed = {one.id for one in consent.objections if not (has_read_all or one.by == giver)}
+        unseen = needed - landing.act_shown_at.keys()
         now = controller.host.clock.now()
         landing = await apply(inputs.RequestRefreshed(consent, shown_at=now))
-        unquoted = needed - {one.id for one in landing.words or () if not one.is_cut}
-        if run_id in landing.outdated or (unseen and not run_id) or unquoted:
-            is_replaced = run_id in landing.outdated
+        unquoted = needed - {one.id for one in landing.quoted_objections or () if not one.is_cut}
+        if run_id in landing.outdated_requests or (unseen and not run_id) or unquoted:
+            is_replaced = run_id in landing.outdated_requests
             raise Refused("outdated", sentences.not_shown(landing, run_id if is_replaced else ""))
-        read = tuple(one.id for one in consent.words)
+        read = tuple(one.id for one in consent.objections)
         return await apply(inputs.RequestRefreshed(consent, shown_at=now, read=read))

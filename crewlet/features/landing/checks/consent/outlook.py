@@ -8,7 +8,7 @@ from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import consent_from
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.consent import Consent
-from crewlet.features.landing.checks.machine.landing import ENDED, Item, Landing, new_landing
+from crewlet.features.landing.checks.machine.landing import ENDED_STATES, Item, Landing, new_landing
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.reads.ancestry import TracedItem
 from crewlet.features.work.tracker.results import Detail
@@ -36,7 +36,7 @@ def landing_for(host: Host, item: TracedItem, landings: Sequence[Landing]) -> La
     own = (
         landing
         for landing in landings
-        if landing.seat == item.assignee and landing.state not in ENDED
+        if landing.seat == item.assignee and landing.state not in ENDED_STATES
     )
     if item.assignee in merging and (landing := next(own, None)):
         return landing
@@ -44,4 +44,4 @@ def landing_for(host: Host, item: TracedItem, landings: Sequence[Landing]) -> La
     seats = (item.assignee, *(one.assignee for one in item.parts), *(() if has_repo else merging))
     blank = new_landing("", next((one for one in seats if one in merging), ""), "")
     why = sentences.filed_for_outsider(item.key) if item.is_for_outsider else ""
-    return replace(blank, items=(Item(item.key, item.id),), needs_person=why)
+    return replace(blank, items=(Item(item.key, item.id),), why_needs_person=why)

@@ -8,11 +8,11 @@ from actors.admin import Caller
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import read_for_review
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.acts import listing_of
+from crewlet.features.landing.checks.machine.acts import digest_of_acts
 from crewlet.features.landing.checks.machine.evidence import Review
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.people.requests import items_in_title, title_of
-from crewlet.features.landing.checks.people.views import as_read, work_of
+from crewlet.features.landing.checks.people.views import as_objection_view, work_of
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
@@ -51,7 +51,7 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
     assert landing.check is not None
     check = landing.check
     items = await items_in_title(host, landing)
-    consent, words = await read_for_review(ReadCache(host, exact=False), landing)
+    consent, objections = await read_for_review(ReadCache(host, exact=False), landing)
     return Review(
         request=landing.request if landing.state == "waiting" else "",
         key=items[0].key if items and landing.keys else "",
@@ -60,17 +60,17 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
         branch=landing.branch,
         base=landing.base,
         commit=landing.head,
-        summary=landing.account,
+        summary=landing.summary,
         check=check.outcome,
-        why=f"{_why_it_asks(landing)} {sentences.not_kept(words, reader)}".strip(),
+        why=f"{_why_it_asks(landing)} {sentences.why_unapprovable(objections, reader)}".strip(),
         findings=check.doubt,
         quotes=check.quotes,
-        words=tuple(as_read(one, reader) for one in words),
-        listing=listing_of(words),
+        words=tuple(as_objection_view(one, reader) for one in objections),
+        listing=digest_of_acts(objections),
         automerge=consent.automerge,
         files=landing.work.files,
         file_count=landing.work.file_count,
-        is_reworked=any(map(landing.has_reworked, consent.words)),
+        is_reworked=any(map(landing.has_reworked, consent.objections)),
         pull_request=landing.pull.url if landing.pull else "",
     )
 

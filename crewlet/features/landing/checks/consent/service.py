@@ -219,6 +219,6 @@ def conversations_of(landing: Landing) -> list[str]:
     Those are the items that the agent has called finished, else all items of the branch, else the
     conversation of its last turn.
     """
-    return [f"{TRACKER}:{key}" for key in landing.claims or landing.keys] or [
-        landing.source.conversation
+    return [f"{TRACKER}:{key}" for key in landing.claimed_states or landing.keys] or [
+        landing.last_turn.conversation
     ]

@@ -138,7 +138,7 @@ async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:
         current = await consent_on(host, item)
     except LogRefusal as error:
         raise refused(error) from None
-    refused_by = tuple(dict.fromkeys(one.by for one in current.words if one.effect == "no"))
+    refused_by = tuple(dict.fromkeys(one.by for one in current.objections if one.effect == "no"))
     yield ItemConsent(
         key=item.key,
         automerge=current.automerge,
@@ -173,7 +173,7 @@ async def automerge_in(host: Host, args: OfConversation, caller: Caller) -> Rows
         raise refused(error) from None
     by = author_of(host.company(), caller)
     own = person_named(host.company(), by.seat or by.name)
-    others = (one.by for one in current.words if one.by != own and one.effect != "brake")
+    others = (one.by for one in current.objections if one.by != own and one.effect != "brake")
     yield AutomergeIn(current.automerge, tuple(dict.fromkeys(others)))
 
 

@@ -52,7 +52,7 @@ class LineageWatch:
         self._host = controller.host
         self._last_reads: dict[str, _LastRead] = {}  # by the landing's id
 
-    async def look(self, landing: Landing, merge: str, *, is_full: bool) -> None:
+    async def refresh_request(self, landing: Landing, merge: str, *, is_full: bool) -> None:
         """Read the branch's lineage if it may have changed, and update the branch's request.
 
         `merge` is the seat's `workspace.merge`. With
@@ -76,7 +76,7 @@ class LineageWatch:
             if self._controller.landings.get(landing.id) != landing:
                 return  # the branch has changed meanwhile; the next look has its new state
             consent = await read_consent(self._host, landing, exact=False)
-            if landing.state == "waiting" and self._has_new_no(landing, consent):
+            if landing.state == "waiting" and self._has_new_refusal(landing, consent):
                 return
             # While a running turn can still change the work, no request may be withdrawn. With ''
             # in place of `merge`, objections are only noted.
@@ -88,19 +88,19 @@ class LineageWatch:
         }
         self._last_reads[landing.id] = _LastRead(item_ids, fingerprint)
 
-    def _has_new_no(self, landing: Landing, consent: Consent) -> bool:
+    def _has_new_refusal(self, landing: Landing, consent: Consent) -> bool:
         """Whether a refusal is less than REFUSAL_GRACE_S old, and no request has quoted it yet."""
         now = self._host.clock.now()
         unshown = (
             one
-            for one in consent.words
-            if one.operation == "workspace.refuse" and one.id not in landing.shown
+            for one in consent.objections
+            if one.operation == "workspace.refuse" and one.id not in landing.act_shown_at
         )
         return any(abs(now - one.at).total_seconds() < REFUSAL_GRACE_S for one in unshown)
 
     async def _fingerprint(self, landing: Landing, item_ids: tuple[str, ...]) -> _Fingerprint:
         recorder = self._host.find(Recorder)
-        acts_stored = recorder.news if recorder else 0
+        acts_stored = recorder.write_count if recorder else 0
         last_change = await TrackerReader(self._host, exact=False).last_change(item_ids)
         return _Fingerprint(
             landing.changed_at, last_change, acts_stored, is_in_turn(self._controller, landing)

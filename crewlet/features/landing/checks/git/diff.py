@@ -18,10 +18,10 @@ from crewlet.common.redaction import redacted_for_storage
 from crewlet.turns.contract.branch import shown
 from crewlet.turns.runs.publication import MAX_FILES
 
-FILE_BYTES: Final = 1024 * 1024
+MAX_FILE_BYTES: Final = 1024 * 1024
 """The most bytes of one file's patch."""
 
-ALL_BYTES: Final = 4 * 1024 * 1024
+MAX_TOTAL_BYTES: Final = 4 * 1024 * 1024
 """The most bytes of all patches. In base64 they must fit into one message between nodes."""
 
 
@@ -80,7 +80,7 @@ def _read(file: Path, paths: list[str]) -> list[FileDiff]:
     with file.open("rb") as stream:
         starts = list(_starts(stream))
         spans = list(zip(starts, [*starts[1:], stream.tell()], strict=False))[: len(paths)]
-        limit = share_of([end - start for start, end in spans])
+        limit = limit_per_patch([end - start for start, end in spans])
         files = []
         for path, (start, end) in zip(paths, spans, strict=True):
             stream.seek(start)
@@ -98,22 +98,22 @@ def _starts(stream: BinaryIO) -> Iterator[int]:
     """
     header = b""
     is_new_line = True
-    for part in iter(partial(stream.readline, FILE_BYTES), b""):
+    for part in iter(partial(stream.readline, MAX_FILE_BYTES), b""):
         if is_new_line and part.startswith(b"diff --git ") and part != header:
             header = part
             yield stream.tell() - len(part)
         is_new_line = part.endswith(b"\n")
 
 
-def share_of(sizes: list[int]) -> int:
-    """Return the limit for each patch, so that patches of these sizes fit into ALL_BYTES.
+def limit_per_patch(sizes: list[int]) -> int:
+    """Return the limit for each patch, so that patches of these sizes fit into MAX_TOTAL_BYTES.
 
     Only the largest are cut, so that they cannot push out a small one.
     """
-    left = ALL_BYTES
+    left = MAX_TOTAL_BYTES
     for index, size in enumerate(sorted(sizes)):
-        share = min(FILE_BYTES, left // (len(sizes) - index))
+        share = min(MAX_FILE_BYTES, left // (len(sizes) - index))
         if size > share:
             return share
         left -= size
-    return FILE_BYTES
+    return MAX_FILE_BYTES

@@ -12,7 +12,7 @@ from msgspec import Struct
 from crewlet.agents.workspaces.git import git
 from crewlet.agents.workspaces.repository import Repository
 
-TEXT_BYTES: Final = 1024 * 1024
+MAX_TEXT_BYTES: Final = 1024 * 1024
 
 
 class Entry(Struct, frozen=True):
@@ -32,19 +32,23 @@ async def listing_of(repository: Repository, commit: str) -> Listing:
 
 
 async def texts_of(repository: Repository, files: Listing) -> dict[str, str]:
-    """Return the first TEXT_BYTES of each file."""
+    """Return the first MAX_TEXT_BYTES of each file."""
     ids = {path: entry.id for path, entry in files.items() if entry.kind == "blob"}
     if not ids:
         return {}
-    asked = "\n".join(ids.values()).encode()
-    said = await git(repository.clone.path, "cat-file", "--batch=%(objectsize)", stdin=asked)
-    stream = io.BytesIO(os.fsencode(said))
+    object_ids = "\n".join(ids.values()).encode()
+    output = await git(repository.clone.path, "cat-file", "--batch=%(objectsize)", stdin=object_ids)
+    stream = io.BytesIO(os.fsencode(output))
     # For each file, git prints a line with its size, then its bytes, and then a line feed.
     contents = {path: stream.read(int(stream.readline()) + 1) for path in ids}
-    return {path: one[:TEXT_BYTES].decode("utf-8-sig", "replace") for path, one in contents.items()}
+    return {
+        path: one[:MAX_TEXT_BYTES].decode("utf-8-sig", "replace") for path, one in contents.items()
+    }
 
 
-async def restored(repository: Repository, commit: str, old: Listing, paths: Iterable[str]) -> str:
+async def commit_restoring(
+    repository: Repository, commit: str, old: Listing, paths: Iterable[str]
+) -> str:
     """Make a child of `commit` in which these paths are as in `old`, and return its id.
 
     A path that `old` lacks is deleted.

@@ -106,7 +106,7 @@ class OwnCheckout:
     async def recover(self) -> None:
         """End a merge that was cut short, if there is one. Raises GitFailed and OSError."""
         if self._journal.exists():
-            async with self._alone():
+            async with self._locked():
                 await self._recover()
 
     async def _copy_from(self, source: Path, old: str, new: str) -> None:
@@ -125,7 +125,7 @@ class OwnCheckout:
             await self._git("fetch", *quietly, "--", str(source), new)
 
     async def _advance(self, old: str, new: str) -> None:
-        async with self._alone() as lock:
+        async with self._locked() as lock:
             await self._recover()
             paths = await self._paths(old, new)
             try:
@@ -138,7 +138,7 @@ class OwnCheckout:
             await asyncio.to_thread(self._delete_journal)
 
     @asynccontextmanager
-    async def _alone(self) -> AsyncIterator[int]:
+    async def _locked(self) -> AsyncIterator[int]:
         """Lock the git folder, and yield the lock's file descriptor.
 
         This waits for a merge that still runs, also for one that a dead node has started: the
@@ -147,7 +147,7 @@ class OwnCheckout:
         lock = os.open(self._git_dir, os.O_RDONLY)
         try:
             for _ in range(int(TIMEOUT_S / POLL_S)):
-                if _take(lock):
+                if _try_lock(lock):
                     break
                 await asyncio.sleep(POLL_S)
             else:
@@ -348,7 +348,7 @@ async def _main_tree(repo: Path, listed: Path) -> Path:
     return (git_dir / named).resolve() if named else listed
 
 
-def _take(lock: int) -> bool:
+def _try_lock(lock: int) -> bool:
     """Try to take the lock. Return False only if another process holds it."""
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

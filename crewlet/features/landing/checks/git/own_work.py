@@ -17,9 +17,9 @@ from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed
 from crewlet.agents.workspaces.lost import LOG_OPTIONS, BranchCommits, read_log, split
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.common.wording import CHECK_FAILED, counted
-from crewlet.features.landing.checks.git.trial import CheckRunner, Tips
+from crewlet.features.landing.checks.git.runner import CheckRunner, Tips
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.features.landing.checks.machine.verdict import CheckResult, one_line
 from crewlet.turns.contract.branch import listed, shown
 
 REPLACED: Final = "refs/crewlet/replaced/"
@@ -32,18 +32,18 @@ class OwnWork(Struct, frozen=True):
     """The branch after any replay. `tips` has its head, and `note` describes the replay.
 
     - `verdict` is set if there is nothing to check, as after a conflict.
-    - `doubt` says why a person must approve this commit.
-    - `needs_person` says so too, but must be stored, because no later check can see its cause.
+    - `finding` says why a person must approve this commit.
+    - `why_needs_person` says so too, but must be stored, because no later check can see its cause.
     """
 
     tips: Tips
     note: str = ""
-    doubt: str = ""
-    verdict: Finding | None = None
-    needs_person: str = ""
+    finding: str = ""
+    verdict: CheckResult | None = None
+    why_needs_person: str = ""
 
 
-async def own_work(
+async def replay_if_needed(
     runner: CheckRunner, tips: Tips, landing: Landing, check_fence: Callable[[], Awaitable[None]]
 ) -> OwnWork:
     """Replay and push the branch if it has commits that the base has lost.
@@ -56,14 +56,14 @@ async def own_work(
     repository = await runner.repository()
     merged = await _merged_heads(repository, tips, landing)
     commits = await _commits(repository, tips, landing, merged)
-    doubt = _doubt(tips, landing, commits)
+    finding = _why_needs_person(tips, landing, commits)
     if not commits.lost:
-        return OwnWork(tips, doubt=doubt, verdict=_conflict(tips, commits.earlier_conflicts))
+        return OwnWork(tips, finding=finding, verdict=_conflict(tips, commits.earlier_conflicts))
     fate = "has got by a merge" if commits.lost[-1] in merged else "has lost"
     lost = f"{counted(len(commits.lost), 'commit')} that {tips.base_name} {fate}"
     if not commits.own:
         text = f"Nothing to check: the branch has only {lost}."
-        return OwnWork(tips, verdict=Finding(verdict="unchanged", head=tips.head, text=text))
+        return OwnWork(tips, verdict=CheckResult(verdict="unchanged", head=tips.head, text=text))
     async with runner.checkout(tips) as checkout:
         head, left_out = await checkout.replay(tips.base, tips.head, commits)
     await repository.git("update-ref", REPLACED + tips.head, tips.head)
@@ -73,14 +73,14 @@ async def own_work(
     except GitFailed as error:
         # The push may have arrived although git has reported a failure.
         if (await repository.fetch(tips.branch)).get(HEADS + tips.branch) != head:
-            said = one_line(error.said, SAID_CHARS)
-            text = f"{CHECK_FAILED}: the branch has {lost}, and could not be replaced ({said})."
-            return OwnWork(tips, verdict=Finding(verdict="failed", head=tips.head, text=text))
+            reason = one_line(error.said, SAID_CHARS)
+            text = f"{CHECK_FAILED}: the branch has {lost}, and could not be replaced ({reason})."
+            return OwnWork(tips, verdict=CheckResult(verdict="failed", head=tips.head, text=text))
     note = f"The work was replayed without {lost}; the node's clone keeps {tips.head[:12]}."
     tips = replace(tips, refs={**tips.refs, HEADS + tips.branch: head})
     if mixed := listed([shown(path) for path in commits.mixed]):
         note += f" A `git merge` on the branch may have undone its changes to {mixed}."
-    return OwnWork(tips, note, doubt, _conflict(tips, left_out), mixed and MAY_LACK_A_PART)
+    return OwnWork(tips, note, finding, _conflict(tips, left_out), mixed and MAY_LACK_A_PART)
 
 
 async def _merged_heads(repository: Repository, tips: Tips, landing: Landing) -> list[str]:
@@ -101,7 +101,7 @@ async def _commits(
     return await asyncio.to_thread(lambda: split(read_log(text), tips.head, starts, merged))
 
 
-def _doubt(tips: Tips, landing: Landing, commits: BranchCommits) -> str:
+def _why_needs_person(tips: Tips, landing: Landing, commits: BranchCommits) -> str:
     """Return why a person must approve this branch, or ''.
 
     That is if it brings back changes that the base has lost, or if one of its earlier commits is
@@ -110,7 +110,7 @@ def _doubt(tips: Tips, landing: Landing, commits: BranchCommits) -> str:
     if commits.returned:
         files = listed([shown(path) for path in commits.returned])
         return f"It brings back what {tips.base_name} has lost of {files}, so a person decides."
-    if landing.needs_person:
+    if landing.why_needs_person:
         return ""  # the landing already has a lasting reason to ask a person
     earlier = set(commits.own or (one.id for one in landing.work.commits)) - {tips.head}
     for ref, commit in tips.refs.items():
@@ -119,7 +119,7 @@ def _doubt(tips: Tips, landing: Landing, commits: BranchCommits) -> str:
     return ""
 
 
-def _conflict(tips: Tips, left_out: str) -> Finding | None:
+def _conflict(tips: Tips, left_out: str) -> CheckResult | None:
     """Return the failed verdict if a replay had to leave out changes to files, else None."""
     if not left_out:
         return None
@@ -131,4 +131,6 @@ def _conflict(tips: Tips, left_out: str) -> Finding | None:
         f"Make those changes again, without what {tips.base_name} has lost. "
         "If none is needed, push a commit made with `git commit --allow-empty`."
     )
-    return Finding(verdict="failed", head=tips.head, text=text, output=advice, reason="conflict")
+    return CheckResult(
+        verdict="failed", head=tips.head, text=text, output=advice, reason="conflict"
+    )

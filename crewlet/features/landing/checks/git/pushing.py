@@ -3,7 +3,7 @@
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.own_checkout import checkouts_of
-from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.checks.git.runner import Tips
 
 
 async def land(repository: Repository, tips: Tips, commit: str) -> str:

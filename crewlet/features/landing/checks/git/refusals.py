@@ -21,8 +21,8 @@ _REMEDIES: Final = {
 def refusal_of(error: GitFailed, url: str, branch: str) -> str:
     """Return the server's reason, or else git's, followed by the remedy."""
     # Keep the reason, and drop the report of the push or the "Aborting" that follows it.
-    said = re.split(r"\nTo .+\n! |\nAborting", error.said)[0]
-    start = f"Not merged: the repository refused ({one_line(said, SAID_CHARS)})."
+    reason = re.split(r"\nTo .+\n! |\nAborting", error.said)[0]
+    start = f"Not merged: the repository refused ({one_line(reason, SAID_CHARS)})."
     remedies = [
         _REMEDIES[kind].format(listed([shown(name) for name in names.split("\n")]))
         for kind, names in _IN_THE_WAY.findall(error.said)

@@ -8,10 +8,10 @@ from msgspec import structs
 from crewlet.agents.workspaces.checkout import Conflicts
 from crewlet.common.wording import CHECK_FAILED
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.checks.git.trial import CheckRunner, Ran, Tips, named
-from crewlet.features.landing.checks.judging.doubts import Candidate, with_doubt
-from crewlet.features.landing.checks.judging.halves import GitTooOld, restored_by
-from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.features.landing.checks.git.runner import CheckRun, CheckRunner, Tips, quoted_command
+from crewlet.features.landing.checks.judging.findings import Candidate, with_findings
+from crewlet.features.landing.checks.judging.lost_corrections import GitTooOld, restored_by
+from crewlet.features.landing.checks.machine.verdict import CheckResult, one_line
 from crewlet.features.landing.checks.storage.landings import UndoneMerge
 from crewlet.turns.contract.branch import listed, shown
 
@@ -33,7 +33,7 @@ class Judge:
         self,
         runner: CheckRunner,
         spec: WorkspaceSpec,
-        on_ran: Callable[[Ran], Awaitable[None]],
+        on_ran: Callable[[CheckRun], Awaitable[None]],
         *,
         is_approved: bool = False,
         start: str = "",
@@ -46,7 +46,7 @@ class Judge:
         self._on_ran = on_ran
         self._is_approved = is_approved
 
-    async def check(self, tips: Tips, message: str = "") -> Finding:
+    async def check(self, tips: Tips, message: str = "") -> CheckResult:
         """Merge the head into the base in a fresh checkout, run the check, and return the verdict.
 
         `message` is that of the merge commit.
@@ -59,14 +59,14 @@ class Judge:
             except Conflicts as error:
                 where = listed([shown(path) for path in error.paths]) or one_line(str(error), 300)
                 text = f"{CHECK_FAILED}: {head[:7]} has a conflict with {base}: {where}."
-                return Finding(verdict="failed", head=head, text=text, reason="conflict")
-            doubt = ""
+                return CheckResult(verdict="failed", head=head, text=text, reason="conflict")
+            finding = ""
             try:
                 repository = await self._runner.repository()
                 if restored := await restored_by(repository, tips.base, head, commit):
                     return _with_restored(head, base, restored)
             except GitTooOld:
-                doubt = OLD_GIT
+                finding = OLD_GIT
             changes = await self._changes(tips.base, commit)
             if not changes:
                 return unchanged(tips)
@@ -78,23 +78,27 @@ class Judge:
         # A sentence for each submodule that the checkout could not update, or ''.
         lacking = one_line(" ".join(checkout.unfilled.values()), 600)
         if ran.failure:
-            return (await self._failed(tips, ran, tested_on)).adding(lacking)
-        found = passed_by(ran, head, f"{named(self._spec.check)} {tested_on}").adding(lacking)
+            return (await self._failed(tips, ran, tested_on)).with_sentence(lacking)
+        result = passed_by(
+            ran, head, f"{quoted_command(self._spec.check)} {tested_on}"
+        ).with_sentence(lacking)
         if self._spec.merges and not self._is_approved:
             work = Candidate(tips, commit, changes, self._start, self._undone)
-            found = await with_doubt(found, self._runner, work)
-        return structs.replace(found.adding(doubt), tested=commit, doubt=found.doubt or doubt)
+            result = await with_findings(result, self._runner, work)
+        return structs.replace(
+            result.with_sentence(finding), tested=commit, doubt=result.doubt or finding
+        )
 
-    async def _failed(self, tips: Tips, ran: Ran, tested_on: str) -> Finding:
+    async def _failed(self, tips: Tips, ran: CheckRun, tested_on: str) -> CheckResult:
         """Return the failure, after a run on the base alone has shown if the work is to blame."""
         text = f"{CHECK_FAILED}: {ran.failure} {tested_on}."
-        found = Finding(verdict="failed", head=tips.head, text=text, output=ran.output)
-        found = structs.replace(found, timed_out=ran.timed_out, in_setup=ran.in_setup)
+        result = CheckResult(verdict="failed", head=tips.head, text=text, output=ran.output)
+        result = structs.replace(result, timed_out=ran.timed_out, in_setup=ran.in_setup)
         # A base that has passed before may fail now, as when a service or a registry is down.
         if tips.base and (await self._runner.run_on_base(tips)).failure:
             red = f"The check fails on {tips.base_name} without this work too."
-            return structs.replace(found.adding(red), reason="base")
-        return structs.replace(found, reason="check")
+            return structs.replace(result.with_sentence(red), reason="base")
+        return structs.replace(result, reason="check")
 
     async def _changes(self, base: str, commit: str) -> dict[str, str]:
         """Return git's status letter, such as A or M, for each path that the commit changes."""
@@ -105,17 +109,17 @@ class Judge:
         return dict(zip(words[1::2], words[::2], strict=False))
 
 
-def passed_by(ran: Ran, head: str, what: str) -> Finding:
+def passed_by(ran: CheckRun, head: str, what: str) -> CheckResult:
     """Return the verdict for a run that has not failed. `what` names the check and the commits."""
     text = f"Check passed: {what}."
     if ran.skipped:
         text = f"Not checked: {what} ran nothing, because {ran.skipped}."
-    return Finding(
+    return CheckResult(
         verdict="passed", head=head, text=text, output=ran.output, skipped=bool(ran.skipped)
     )
 
 
-def _with_restored(head: str, base: str, paths: set[str]) -> Finding:
+def _with_restored(head: str, base: str, paths: set[str]) -> CheckResult:
     """Return the failure for a merge that would silently undo the branch's own corrections."""
     where = listed([shown(path) for path in sorted(paths)])
     text = (
@@ -123,10 +127,10 @@ def _with_restored(head: str, base: str, paths: set[str]) -> Finding:
         f"commits. The merge would restore what the branch has taken back in {where}."
     )
     advice = "Git reports no conflict. After the merge, make your correction again in those files."
-    return Finding(verdict="failed", head=head, text=text, output=advice, reason="conflict")
+    return CheckResult(verdict="failed", head=head, text=text, output=advice, reason="conflict")
 
 
-def _with_markers(head: str, paths: list[str]) -> Finding:
+def _with_markers(head: str, paths: list[str]) -> CheckResult:
     """Return the failure for a commit that adds conflict markers to these files."""
     where = listed([shown(path) for path in paths])
     text = f"{CHECK_FAILED}: {head[:7]} adds the markers of a conflict to {where}."
@@ -134,9 +138,9 @@ def _with_markers(head: str, paths: list[str]) -> Finding:
         "Resolve each conflict, and remove its lines <<<<<<<, ======= and >>>>>>>. "
         "A file that must have such lines needs `conflict-marker-size=32` in .gitattributes."
     )
-    return Finding(verdict="failed", head=head, text=text, output=advice, reason="check")
+    return CheckResult(verdict="failed", head=head, text=text, output=advice, reason="check")
 
 
-def unchanged(tips: Tips) -> Finding:
+def unchanged(tips: Tips) -> CheckResult:
     text = f"Nothing to check: no change to {tips.base_name or 'the repository'}."
-    return Finding(verdict="unchanged", head=tips.head, text=text)
+    return CheckResult(verdict="unchanged", head=tips.head, text=text)

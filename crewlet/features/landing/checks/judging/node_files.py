@@ -23,7 +23,7 @@ from crewlet.agents.services import AgentServices
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.working_trees import checkouts_around, is_checkout_of
 
-SCRIPT_BYTES: Final = 1024 * 1024
+MAX_SCRIPT_BYTES: Final = 1024 * 1024
 
 _NAMES_FILES: Final = re.compile(
     r"python|lookup|command|executable|args|acp|notify|wrapper|\w+_file|ca|cert|key"
@@ -164,7 +164,7 @@ def _script(file: Path) -> bytes:
         if file.is_file() and "node_modules" not in file.parts:
             with file.open("rb") as stream:
                 if file.suffix in _SCRIPTS or stream.peek().startswith(b"#!"):
-                    return stream.read(SCRIPT_BYTES)
+                    return stream.read(MAX_SCRIPT_BYTES)
     return b""
 
 

@@ -12,10 +12,10 @@ from crewlet.features.landing.checks.git.diff import FileDiff, diff_of
 from crewlet.features.landing.checks.judging.protect import is_lock_file
 from crewlet.features.landing.checks.machine.verdict import Quote
 
-QUOTED_FILES: Final = 10
-QUOTED_LINES: Final = 20
+MAX_QUOTED_FILES: Final = 10
+MAX_QUOTED_LINES: Final = 20
 """The most lines that are quoted of one file."""
-LINE_CHARS: Final = 200
+MAX_LINE_CHARS: Final = 200
 """The most characters that are quoted of one line."""
 
 
@@ -25,19 +25,19 @@ async def quotes_of(
     """Quote how `commit` changes these files. Raises GitFailed and OSError.
 
     The diff begins at the commit `base`, or with an empty `base` at the start of the history.
-    Lock files and binary files are left out, and at most QUOTED_FILES are quoted.
+    Lock files and binary files are left out, and at most MAX_QUOTED_FILES are quoted.
     """
-    readable = [path for path in paths if not is_lock_file(path)][:QUOTED_FILES]
+    readable = [path for path in paths if not is_lock_file(path)][:MAX_QUOTED_FILES]
     if not readable:
         return ()
     start = base or await repository.fork_point(base, commit)
     found = await diff_of(repository, start, commit, binary=False, only=readable)
-    return tuple(quote for quote in map(quote_of, found.files[:QUOTED_FILES]) if quote.lines)
+    return tuple(quote for quote in map(quote_of, found.files[:MAX_QUOTED_FILES]) if quote.lines)
 
 
 def quote_of(file: FileDiff) -> Quote:
     changed = list(_changed_lines(file.patch.decode(errors="replace")))
-    lines = tuple(map(_shortened, changed[:QUOTED_LINES]))
+    lines = tuple(map(_shortened, changed[:MAX_QUOTED_LINES]))
     return Quote(file.path, lines, more=len(changed) - len(lines))
 
 
@@ -60,5 +60,5 @@ def _shortened(line: str) -> str:
 
     Otherwise an agent could hide a command behind many spaces, and the quote would look whole.
     """
-    rest = len(line) - LINE_CHARS
-    return f"{line[:LINE_CHARS]} [and {rest} more characters]" if rest > 0 else line
+    rest = len(line) - MAX_LINE_CHARS
+    return f"{line[:MAX_LINE_CHARS]} [and {rest} more characters]" if rest > 0 else line

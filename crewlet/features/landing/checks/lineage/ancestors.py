@@ -48,13 +48,13 @@ _NEAREST_FIRST: Final[tuple[Relation, ...]] = ("own", "goal", "origin")
 class AncestorItem(Struct, frozen=True):
     """An item in the lineage.
 
-    `task` is a position in the tracker's log. The item's changes up to there are the order for the
-    work, and only later ones can be objections.
+    `task_end` is a position in the tracker's log. The item's changes up to there are the order for
+    the work, and only later ones can be objections.
     """
 
     item: TracedItem
     relation: Relation
-    task: int
+    task_end: int
 
     @property
     def name(self) -> str:
@@ -64,11 +64,13 @@ class AncestorItem(Struct, frozen=True):
     def where(self) -> str:
         return f"on {'its goal ' if self.relation == 'goal' else ''}{self.item.key}"
 
-    def is_task(self, act: Act) -> bool:
+    def is_part_of_task(self, act: Act) -> bool:
         """Whether the act came before an agent had the item."""
         if act.field:
-            return act.position <= self.task
-        return any(act.at <= one.at for one in self.item.assignments if one.position == self.task)
+            return act.position <= self.task_end
+        return any(
+            act.at <= one.at for one in self.item.assignments if one.position == self.task_end
+        )
 
 
 class AncestorConversation(Struct, frozen=True):
@@ -95,18 +97,18 @@ class AncestorConversation(Struct, frozen=True):
 
 def roots_of(landing: Landing) -> list[Origin]:
     """Return the ancestors where the walk begins: the branch's own items and conversations."""
-    source = landing.source
+    source = landing.last_turn
     names = list(landing.worked_in or (landing.chat,))
     if landing.has_edits:
         names.append(source.conversation)
-    names += (f"{TRACKER}:{key}" for key in (*landing.keys, landing.helps) if key)
+    names += (f"{TRACKER}:{key}" for key in (*landing.keys, landing.delegated_from) if key)
     return [
         Origin(
             seat=landing.seat,
             conversation=name,
             at=landing.changed_at,
             # A task outside any conversation has no message that counts as the order.
-            since=NEVER if event_of_log(name) else landing.asked_at,
+            since=NEVER if event_of_log(name) else landing.ordered_at,
             was_asked=name == source.conversation and was_asked(landing.seat, source.origin.chain),
         )
         for name in dict.fromkeys(names)
@@ -144,7 +146,7 @@ class Ancestors:
         """
         is_item = origin.conversation.startswith(f"{TRACKER}:")
         to = await self._follow(origin, "origin", visited, position)
-        self.links[name].add(Edge(to, carries_yes=is_filing and not is_item))
+        self.links[name].add(Edge(to, carries_automerge=is_filing and not is_item))
 
     async def _follow(
         self, origin: Origin, relation: Relation, visited: set[str], write_position: int = 0
@@ -244,11 +246,11 @@ class Ancestors:
             return None
 
     def _add_item(self, ancestor: AncestorItem) -> None:
-        """Add the item. If two walks reach it, keep the nearer relation and the earlier `task`."""
+        """Add the item. If it is reached twice, keep the nearer relation and earlier `task_end`."""
         known = self.items.get(ancestor.name, ancestor)
         relation = min(known.relation, ancestor.relation, key=_NEAREST_FIRST.index)
         self.items[ancestor.name] = AncestorItem(
-            ancestor.item, relation, min(known.task, ancestor.task)
+            ancestor.item, relation, min(known.task_end, ancestor.task_end)
         )
 
     def _add_conversation(self, origin: Origin, relation: Relation) -> AncestorConversation:

@@ -44,7 +44,7 @@ def act_of(change: eligibility.Act, text: str, company: Company, effect: Effect 
     )
 
 
-def is_persons(change: eligibility.Act, company: Company) -> bool:
+def is_by_person(change: eligibility.Act, company: Company) -> bool:
     return change.by != NODE and change.is_by_person(lambda name: is_agent(company, name))
 
 
@@ -66,11 +66,11 @@ def changes_on(ancestor: AncestorItem, company: Company) -> Iterator[Act]:
         elif act.field == plans.PLAN and act.new in (plans.ACCEPTED, *_QUIET_STEPS):
             if act.new == plans.ACCEPTED:
                 yield act_of(act, "", company, "plan_yes")
-        elif is_persons(act, company):
+        elif is_by_person(act, company):
             yield act_of(act, change.text if act.field == "comment" else _described(act), company)
 
 
-def is_of_plan(act: Act, ancestor: AncestorItem) -> bool:
+def is_plan_feedback(act: Act, ancestor: AncestorItem) -> bool:
     """Whether the act has changed or answered the item's plan while that waited.
 
     The comment `crewlet refuse` has done so if its writer's next step was that answer.
@@ -86,11 +86,11 @@ def comment_on_other_item(
     comment: Act, ancestor: AncestorItem, approvers: Collection[str], *, is_asked: bool
 ) -> Act:
     """Return a comment on another item than the work's own, with its effect on the work."""
-    assert comment.reading is not None
-    meaning, is_approver = comment.reading.meaning, comment.by in approvers
+    assert comment.parsed is not None
+    meaning, is_approver = comment.parsed.meaning, comment.by in approvers
     if comment.position in ancestor.item.yeses and is_approver:
         return replace(comment, effect="goal_yes")
-    is_thanks = meaning == "courtesy" and (is_approver or not comment.reading.automerge)
+    is_thanks = meaning == "courtesy" and (is_approver or not comment.parsed.automerge)
     if (is_thanks or (meaning == "go-ahead" and is_approver)) and not is_asked:
         return replace(comment, effect="courtesy")
     return replace(comment, effect="no" if meaning == "no" else "words")
@@ -102,7 +102,7 @@ def drops_on(ancestor: AncestorItem, company: Company) -> Iterator[Act]:
         closing, unlinking = blocker.closing, blocker.unlinking
         if closing is None or closing.new != "dropped" or blocker.is_part:
             continue
-        if is_persons(closing, company) and not (
+        if is_by_person(closing, company) and not (
             unlinking and unlinking.position < closing.position
         ):
             yield act_of(closing, f"(dropped its blocker {blocker.key})", company)
@@ -141,8 +141,8 @@ def of_mention(mention: Mention, company: Company, approvers: Collection[str]) -
         return None
     act = act_of(change, text, company)
     if not mention.names:
-        is_no = read_comment(text, (), mention.key, company.projects).meaning == "no"
-        return replace(act, effect="no") if is_no else None
+        is_refusal = read_comment(text, (), mention.key, company.projects).meaning == "no"
+        return replace(act, effect="no") if is_refusal else None
     if mention.names in refused_keys(text, company.projects):
         return replace(act, effect="no" if act.by in approvers else "words")
     return act if mention.names in named_keys(text, company.projects, key=mention.key) else None
@@ -150,7 +150,7 @@ def of_mention(mention: Mention, company: Company, approvers: Collection[str]) -
 
 def closing_of(part: Part, company: Company) -> Iterator[Act]:
     """Yield a person's drop of the part, and what they wrote when they closed it."""
-    if part.closing is None or not is_persons(part.closing, company):
+    if part.closing is None or not is_by_person(part.closing, company):
         return
     if part.closing.new == "dropped":
         yield act_of(part.closing, "(dropped it)", company)
@@ -221,15 +221,16 @@ def open_blockers(
 
 
 def lifted_blockers(
-    ancestors: Sequence[AncestorItem], company: Company, yes_at: datetime
+    ancestors: Sequence[AncestorItem], company: Company, approved_at: datetime
 ) -> Iterator[str]:
     """Yield a sentence for each blocker that an agent got rid of without the right.
 
-    `yes_at` is the time of the last yes to the work. That yes accepts what agents did before it.
+    `approved_at` is the time of the last yes to the work. That yes accepts what agents did before
+    it.
     """
     for ancestor, blocker in _blockings(ancestors):
         is_set_by_person = _is_set_by_person(blocker, company)
-        if (act := _act_that_lifted(blocker)) is None or act.at <= yes_at:
+        if (act := _act_that_lifted(blocker)) is None or act.at <= approved_at:
             continue
         what = f"{ancestor.item.key} waited for {blocker.key}"
         if act.field == "state" and act.new == "dropped":

@@ -13,7 +13,7 @@ from crewlet.broker.peeking import waiting_in
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode
 from crewlet.events.bodies.tasks import Giver
-from crewlet.features.landing.checks.lineage.elsewhere import ForgeThreads
+from crewlet.features.landing.checks.lineage.forge_threads import ForgeThreads
 from crewlet.features.landing.checks.lineage.rights import may_approve
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, ON_ITEMS, ORIGINS
@@ -34,7 +34,7 @@ from crewlet.framework.feature import Host
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question, Rejected
 
-MAX_READ: Final = 1000
+MAX_MESSAGES_READ: Final = 1000
 """The most messages that are read of one mailbox. Each costs a request to the broker."""
 
 
@@ -70,7 +70,7 @@ class ReadCache:
     async def read_items(self, landing: Landing) -> None:
         """Read each of the branch's items once, for all questions that a merge has about it."""
         for item in landing.items:
-            key, since = item.key, position_text(item.read) if item.read else ""
+            key, since = item.key, position_text(item.read_position) if item.read_position else ""
             with suppress(Rejected):  # it was purged, which each question then finds
                 found = await self.read(DOSSIER, OfWork(key=key, seat=landing.seat, since=since))
                 self._answers |= {
@@ -123,11 +123,13 @@ class ReadCache:
         return cast("T", known.value) if known else await table.get(self.host.store, key)
 
     async def mail(self, seat: str) -> list[Event | None]:
-        """Return the seat's waiting messages, at most MAX_READ + 1. None is a corrupt one."""
+        """Return up to MAX_MESSAGES_READ + 1 of the seat's messages. None is a corrupt one."""
         if seat not in self._mail:
             events: list[Event | None] = []
             mailbox = topics.inbox_of(seat)
-            async with aclosing(waiting_in(self.host.broker, mailbox, MAX_READ + 1)) as mail:
+            async with aclosing(
+                waiting_in(self.host.broker, mailbox, MAX_MESSAGES_READ + 1)
+            ) as mail:
                 async for message in mail:
                     events.append(None)
                     with suppress(CorruptEvent):

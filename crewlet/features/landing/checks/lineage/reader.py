@@ -27,10 +27,15 @@ from crewlet.features.landing.checks.lineage.ancestors import (
     Ancestors,
     roots_of,
 )
-from crewlet.features.landing.checks.lineage.read_cache import MAX_READ, ReadCache
+from crewlet.features.landing.checks.lineage.read_cache import MAX_MESSAGES_READ, ReadCache
 from crewlet.features.landing.checks.lineage.threads import merge_mode_of, posts_on
-from crewlet.features.landing.checks.machine.acts import Act, is_later, latest_of
-from crewlet.features.landing.checks.machine.consent import MAX_WORDS, Consent, Lineage, consent_of
+from crewlet.features.landing.checks.machine.acts import Act, is_later, latest_per_author
+from crewlet.features.landing.checks.machine.consent import (
+    MAX_QUOTED_ACTS,
+    Consent,
+    Lineage,
+    consent_of,
+)
 from crewlet.features.landing.checks.machine.landing import NEVER, Landing
 from crewlet.features.landing.checks.recording.messages import acts_in, text_of
 from crewlet.features.landing.checks.recording.recorder import Recorder
@@ -72,34 +77,42 @@ async def read_consent(host: Host, landing: Landing, *, exact: bool) -> Consent:
     return await consent_from(ReadCache(host, exact=exact), landing)
 
 
-async def consent_from(reads: ReadCache, landing: Landing, *, most: int = MAX_WORDS) -> Consent:
+async def consent_from(
+    reads: ReadCache, landing: Landing, *, most: int = MAX_QUOTED_ACTS
+) -> Consent:
     """Like `read_consent`. The instructions and `most` objections get their texts, if still there.
 
     If the agent has yet to be told an instruction whose text is lost, a person must decide.
     """
     consent = consent_of(await LineageReader(reads, landing).read())
     # One act may be found twice. A reply that a run has handed back comes with a second id.
-    words = [*{one.id: one for one in consent.words}.values()]
-    quoted = {one.id: await _with_text(reads.host, landing, one) for one in latest_of(words, most)}
-    words = [quoted.get(one.id, one) for one in words]
-    known_first = sorted(words, key=lambda one: one.id in landing.shown)
-    once = {(one.source, one.at, one.field or one.text or one.id): one.id for one in known_first}
-    ids = {*once.values(), *(one.id for one in words if not one.event_id)}
+    objections = [*{one.id: one for one in consent.objections}.values()]
+    quoted = {
+        one.id: await _with_text(reads.host, landing, one)
+        for one in latest_per_author(objections, most)
+    }
+    objections = [quoted.get(one.id, one) for one in objections]
+    known_first = sorted(objections, key=lambda one: one.id in landing.act_shown_at)
+    once = {
+        (one.author_and_location, one.at, one.field or one.text or one.id): one.id
+        for one in known_first
+    }
+    ids = {*once.values(), *(one.id for one in objections if not one.event_id)}
     instructions = [await _with_text(reads.host, landing, one) for one in consent.instructions]
-    lost = [one for one in instructions if not one.text and one.at > landing.told_at]
+    lost = [one for one in instructions if not one.text and one.at > landing.instructed_until]
     return replace(
         consent,
-        words=tuple(one for one in words if one.id in ids),
+        objections=tuple(one for one in objections if one.id in ids),
         instructions=tuple(instructions),
-        doubt=consent.doubt
-        or _doubt_about_gaps(f"what {one.by} wrote {one.where}" for one in lost),
+        why_needs_person=consent.why_needs_person
+        or _describe_gap(f"what {one.by} wrote {one.where}" for one in lost),
     )
 
 
 async def read_for_review(reads: ReadCache, landing: Landing) -> tuple[Consent, list[Act]]:
     """Like `read_consent`, and also return each objection with all the text that the node has."""
     consent = await consent_from(reads, landing, most=sys.maxsize)
-    return consent, [await _with_whole_text(reads, one) for one in consent.words]
+    return consent, [await _with_whole_text(reads, one) for one in consent.objections]
 
 
 async def _with_whole_text(reads: ReadCache, act: Act) -> Act:
@@ -117,7 +130,7 @@ async def _with_text(host: Host, landing: Landing, act: Act) -> Act:
     """
     if act.text or not act.event_id:
         return act
-    for one in landing.words or ():
+    for one in landing.quoted_objections or ():
         if one.event_id == act.event_id and not one.is_cut:
             return replace(act, text=one.text)
     recorder = host.find(Recorder)
@@ -135,7 +148,7 @@ async def _with_text(host: Host, landing: Landing, act: Act) -> Act:
     return replace(act, is_cut=True)
 
 
-def _doubt_about_gaps(gaps: Iterable[str]) -> str:
+def _describe_gap(gaps: Iterable[str]) -> str:
     """Return a sentence about the first part that cannot be read, or '' if there is none."""
     return next((f"The node cannot read {one}, so a person decides." for one in gaps), "")
 
@@ -149,9 +162,9 @@ class LineageReader:
         self._company = reads.host.company()
         self._approvers = self._company.approvers_of(landing.seat)
         self._ancestors = Ancestors(reads)
-        self._doubts: list[str] = []
+        self._reasons_to_ask: list[str] = []
         self._is_cut = False
-        self._awaits_yes = False
+        self._has_unread_approval = False
 
     async def read(self) -> Lineage:
         landing, ancestors = self._landing, self._ancestors
@@ -167,19 +180,22 @@ class LineageReader:
             acts += await self._acts_on_item(item)
         blockers = [*items.open_blockers(on_items, self._company)]
         acts += (raising for _, raising in blockers)
-        yes_at = landing.last_yes.at if landing.last_yes else NEVER
-        doubts = (*self._doubts, *items.lifted_blockers(on_items, self._company, yes_at))
+        approved_at = landing.last_approval.at if landing.last_approval else NEVER
+        reasons = (
+            *self._reasons_to_ask,
+            *items.lifted_blockers(on_items, self._company, approved_at),
+        )
         return Lineage(
             acts=tuple(acts),
             roots=roots,
             links=ancestors.links,
             blockers=tuple(blocker for blocker, _ in blockers),
-            doubt=next(
-                (f"{one}, so a person decides." for one in doubts),
-                _doubt_about_gaps(ancestors.gaps),
+            why_needs_person=next(
+                (f"{one}, so a person decides." for one in reasons),
+                _describe_gap(ancestors.gaps),
             ),
             is_cut=self._is_cut,
-            awaits_yes=self._awaits_yes,
+            has_unread_approval=self._has_unread_approval,
             waits_for_plan=any(x.item.waits_for_plan for x in on_items if x.relation == "own"),
         )
 
@@ -201,7 +217,10 @@ class LineageReader:
             for one in posts
         ]
         acts += await self._mentions_of(item.id, item.key)
-        acts = [replace(one, is_task=bool(one.field) and ancestor.is_task(one)) for one in acts]
+        acts = [
+            replace(one, is_part_of_task=bool(one.field) and ancestor.is_part_of_task(one))
+            for one in acts
+        ]
         acts += items.drops_on(ancestor, self._company)  # however early, it orders no work
         copies = {one.position: one for one in posts if one.position and one.thread}
         for recorded in (await self._act_log(ON_ITEMS, key_of(item.id), where)).as_acts():
@@ -209,7 +228,7 @@ class LineageReader:
                 continue
             act = _from_recorded(recorded, where, is_own=is_own)
             if recorded.operation == "mention":
-                act = replace(act, is_task=ancestor.is_task(recorded))
+                act = replace(act, is_part_of_task=ancestor.is_part_of_task(recorded))
             elif (
                 recorded.effect == "automerge"
                 and item.closing
@@ -222,13 +241,15 @@ class LineageReader:
         known = {one.item.id for one in self._ancestors.items.values()}
         acts += await self._acts_on_parts(ancestor, known)
         if item.plan_edits:
-            acts = [replace(one, is_of_plan=items.is_of_plan(one, ancestor)) for one in acts]
+            acts = [
+                replace(one, is_plan_feedback=items.is_plan_feedback(one, ancestor)) for one in acts
+            ]
         acts += items.undos_around(ancestor, known, self._company)
         # Only under `auto` does an approver's yes on a goal end the words there.
-        has_goal_yes = (
+        takes_goal_approval = (
             ancestor.relation == "goal" and merge_mode_of(self._reads.host, self._landing) == "auto"
         )
-        goal = item.key if has_goal_yes else ""
+        goal = item.key if takes_goal_approval else ""
         return [
             replace(one, ancestor=ancestor.name, where=one.where or where, goal=goal)
             for one in acts
@@ -245,7 +266,7 @@ class LineageReader:
             recorded = (await self._act_log(ON_ITEMS, key_of(mention.id), where)).acts
             given = (one for one in recorded if one.effect == "automerge" and one.by == act.by)
             if act.effect == "no" or all(one.position != act.position for one in given):
-                acts.append(replace(act, where=f"{where} about {key}", is_apart=True))
+                acts.append(replace(act, where=f"{where} about {key}", is_from_elsewhere=True))
         return acts
 
     async def _acts_on_parts(self, goal: AncestorItem, known: set[str]) -> list[Act]:
@@ -263,7 +284,7 @@ class LineageReader:
                 act,
                 effect="words",
                 where=f"on {part.key}, a part of {goal.item.key}",
-                is_apart=False,  # a yes on the goal ends it
+                is_from_elsewhere=False,  # a yes on the goal ends it
             )
             for part in parts
             for act in (*items.closing_of(part, self._company), *await self._refusals(part))
@@ -278,10 +299,10 @@ class LineageReader:
         closing = part.closing
         is_done = closing and closing.new == "done" and (closing.by == NODE or not closing.turn)
         return [
-            _from_recorded(no, "", is_own=False)
-            for no in acts
-            if no.effect == "no" and not is_done
-            if all(is_later(no, one) for one in ends if one.by == no.by)
+            _from_recorded(refusal, "", is_own=False)
+            for refusal in acts
+            if refusal.effect == "no" and not is_done
+            if all(is_later(refusal, one) for one in ends if one.by == refusal.by)
         ]
 
     # -- conversations ------------------------------------------------------------------
@@ -296,7 +317,7 @@ class LineageReader:
         is_task = event_of_log(ancestor.conversation) is not None
         is_own = ancestor.seat == landing.seat and ancestor.conversation in (
             landing.chat,
-            landing.source.conversation,
+            landing.last_turn.conversation,
         )
         where = f"in {'a task' if is_task else ancestor.conversation} of {ancestor.seat}"
         waiting = [] if is_task else await self._acts_in_mailbox(ancestor, is_own=is_own)
@@ -314,7 +335,9 @@ class LineageReader:
                 )
         for id, at in ancestor.messages:
             if await has_cancelled(self._reads.host.store, ancestor.seat, [id], at):
-                self._doubts.append(f"It was done for a task of {ancestor.seat} that was cancelled")
+                self._reasons_to_ask.append(
+                    f"It was done for a task of {ancestor.seat} that was cancelled"
+                )
         return list(acts.values())
 
     async def _bears_on_work(self, recorded: Act, ancestor: AncestorConversation) -> bool:
@@ -331,17 +354,17 @@ class LineageReader:
     async def _acts_in_mailbox(self, ancestor: AncestorConversation, *, is_own: bool) -> list[Act]:
         """Return each act in the conversation's messages that are still in the seat's mailbox."""
         mail = await self._reads.mail(ancestor.seat)
-        if len(mail) > MAX_READ:
+        if len(mail) > MAX_MESSAGES_READ:
             self._note_unreadable(
-                f"more than {MAX_READ:,} messages in the mailbox of {ancestor.seat}"
+                f"more than {MAX_MESSAGES_READ:,} messages in the mailbox of {ancestor.seat}"
             )
         found = []
         for event in (
             one for one in mail if one and conversation_identity(one) == ancestor.conversation
         ):
-            is_unread = is_own and event.id not in self._landing.source.origin.triggers
+            is_unread = is_own and event.id not in self._landing.last_turn.origin.triggers
             for recorded in acts_in(event, ancestor.seat, self._company):
-                self._awaits_yes |= is_own and recorded.effect == "yes"
+                self._has_unread_approval |= is_own and recorded.effect == "yes"
                 found.append(replace(recorded, text=text_of(event), is_unread=is_unread))
         return found
 
@@ -386,5 +409,5 @@ def _from_recorded(recorded: Act, where: str, *, is_own: bool) -> Act:
         text=recorded.text
         or ("" if recorded.event_id else _WITHOUT_TEXT.get(recorded.operation, "")),
         is_own=is_own and recorded.operation in _SEEN_BY_AGENT,
-        is_apart=recorded.operation in prefix,
+        is_from_elsewhere=recorded.operation in prefix,
     )

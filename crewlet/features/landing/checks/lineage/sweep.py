@@ -85,5 +85,5 @@ async def _open_work(host: Host) -> list[Origin]:
         for seat, name in seats_and_conversations
         if name
     ]
-    branches = await LandingStore(host.store).search()
+    branches = await LandingStore(host.store).scan()
     return [*starts, *(start for one in branches if one.has_edits for start in roots_of(one))]

@@ -8,27 +8,31 @@ from crewlet.features.landing.checks.lineage import items
 from crewlet.features.landing.checks.lineage.ancestors import AncestorItem, Ancestors
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.thread import (
+from crewlet.features.landing.checks.machine.comment_rules import (
     AskedRequest,
-    Thread,
+    CommentContext,
     with_effect_on_merge,
 )
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 
 
-async def comments_on(reads: ReadCache, landing: Landing, key: str) -> tuple[list[Act], Thread]:
+async def comments_on(
+    reads: ReadCache, landing: Landing, key: str
+) -> tuple[list[Act], CommentContext]:
     """Return people's comments on the branch's own item since an agent has it, as `posts_on`."""
     item = (await reads.ancestry(key))[0]
     ancestor = AncestorItem(item, "own", Ancestors(reads).end_of_task(item))
-    acts, thread = await posts_on(reads, landing, ancestor, is_own=True)
-    return [one for one in acts if one.field == "comment" and not ancestor.is_task(one)], thread
+    acts, context = await posts_on(reads, landing, ancestor, is_own=True)
+    return [
+        one for one in acts if one.field == "comment" and not ancestor.is_part_of_task(one)
+    ], context
 
 
 async def posts_on(
     reads: ReadCache, landing: Landing, ancestor: AncestorItem, *, is_own: bool
-) -> tuple[list[Act], Thread]:
+) -> tuple[list[Act], CommentContext]:
     """Return the acts in the item's history and on its forge, and the facts that judged them.
 
     Only on the branch's own item can a comment be a yes to that branch.
@@ -37,11 +41,11 @@ async def posts_on(
     acts, login = [*items.changes_on(ancestor, company)], ""
     if reads.forge is not None:
         acts, login = await reads.forge.complete(item.id, acts)
-    thread = Thread(
+    context = CommentContext(
         approvers=company.approvers_of(landing.seat), merge=merge_mode_of(reads.host, landing)
     )
     if not acts:
-        return acts, thread
+        return acts, context
     names = own_names(company, landing.seat if is_own else item.assignee, login)
     read = {
         one.position: read_comment(one.text, names, item.key, company.projects)
@@ -49,19 +53,21 @@ async def posts_on(
         if one.field == "comment"
     }
     commands = {position for position, one in read.items() if one.meaning in ("go-ahead", "no")}
-    if is_own and commands - {one.position for one in landing.taken}:  # it is a costly read
-        thread = replace(thread, requests=await _requests(reads.host, landing, item.key))
+    if is_own and commands - {
+        one.position for one in landing.handled_comments
+    }:  # it is a costly read
+        context = replace(context, requests=await _requests(reads.host, landing, item.key))
     answers = {one.act.position for one in item.changes if one.is_answer}
 
     def with_effect(act: Act) -> Act:
         if act.field != "comment":  # an approving review is a yes only to its own pull request
             return act if is_own or act.effect != "yes" else replace(act, effect="courtesy")
-        act, is_asked = replace(act, reading=read[act.position]), act.position in answers
+        act, is_asked = replace(act, parsed=read[act.position]), act.position in answers
         if is_own:
-            return with_effect_on_merge(landing, thread, act, is_asked=is_asked)
-        return items.comment_on_other_item(act, ancestor, thread.approvers, is_asked=is_asked)
+            return with_effect_on_merge(landing, context, act, is_asked=is_asked)
+        return items.comment_on_other_item(act, ancestor, context.approvers, is_asked=is_asked)
 
-    return [*map(with_effect, acts)], thread
+    return [*map(with_effect, acts)], context
 
 
 def merge_mode_of(host: Host, landing: Landing) -> str:
@@ -78,16 +84,16 @@ async def _requests(host: Host, landing: Landing, key: str) -> list[AskedRequest
     A request that has ended is included if a comment answered it that the landing has not handled.
     That comment must not be taken for a yes to the merge.
     """
-    taken = {one.event_id for one in landing.taken}
+    handled_ids = {one.event_id for one in landing.handled_comments}
     found = []
     for run in await host.runs.all():
         is_here = run.origin.conversation_identity == f"{TRACKER}:{key}"
         if run.request is None or not (is_here or run.run_id == landing.request):
             continue
         verdict = run.request.verdict
-        if not run.over or (verdict and verdict.event_id and verdict.event_id not in taken):
+        if not run.over or (verdict and verdict.event_id and verdict.event_id not in handled_ids):
             until = verdict.at if verdict else None
             found.append(
-                AskedRequest(run_id=run.run_id, of=run.of, since=run.opened_at, until=until)
+                AskedRequest(run_id=run.run_id, approvers=run.of, since=run.opened_at, until=until)
             )
     return found

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Final, Literal
 
+import msgspec
 from msgspec import Struct
 
 from crewlet.agents.conversation.log_store import digest_of
@@ -36,7 +37,7 @@ type Effect = Literal[
     "courtesy",
 ]
 
-HARMLESS: Final[tuple[Effect, ...]] = (
+HARMLESS_EFFECTS: Final[tuple[Effect, ...]] = (
     "yes",
     "goal_yes",
     "plan_yes",
@@ -72,9 +73,9 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The act came with the change at this position in the tracker's log, or right after it."""
     field: str = ""
     """The item's field that it has changed, such as `comment`."""
-    reading: ParsedComment | None = None
+    parsed: ParsedComment | None = msgspec.field(default=None, name="reading")
     """What a comment's text says."""
-    handled: CommentEffect = "words"
+    handled_as: CommentEffect = msgspec.field(default="words", name="handled")
 
     # On a forge
     thread: int = 0
@@ -86,7 +87,7 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # In a conversation with delayed tasks
     sent_at: datetime | None = None
     """When a delayed task was sent. Its `at` is when it was due."""
-    overtook: datetime | None = None
+    overtaken_due_at: datetime | None = msgspec.field(default=None, name="overtook")
     """When the last delayed task was due that was sent before this act."""
 
     # Of `automerge`
@@ -98,11 +99,11 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     # Of a yes or an approving review
     commit: str = ""
-    shown: tuple[str, ...] | None = None
+    shown_act_ids: tuple[str, ...] | None = msgspec.field(default=None, name="shown")
     """The ids of the acts that its giver was shown. None stands for all earlier acts."""
-    despite: str = ""
+    overridden_hold: str = msgspec.field(default="", name="despite")
     """The code of the hold that the giver saw, and has overridden."""
-    waives: str = ""
+    ci_waiver: str = msgspec.field(default="", name="waives")
     """The problems with CI that the request named."""
 
     # How it bears on one branch. The reader sets these.
@@ -114,11 +115,11 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The key of the goal on which an approver's yes would end it, if any."""
     is_own: bool = False
     """It stands where the work is discussed: on its own item, pull request or conversation."""
-    is_apart: bool = False
+    is_from_elsewhere: bool = msgspec.field(default=False, name="is_apart")
     """It was written elsewhere than on its item, as in a message that names the item."""
-    is_task: bool = False
+    is_part_of_task: bool = msgspec.field(default=False, name="is_task")
     """It came before an agent had the item."""
-    is_of_plan: bool = False
+    is_plan_feedback: bool = msgspec.field(default=False, name="is_of_plan")
     """It has changed or sent back a plan that waited for its yes."""
     is_unread: bool = False
     """It still waits in the mailbox of the seat that does the work."""
@@ -132,12 +133,12 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return digest_of(f"{facts!a}{self.text_key}".encode())[:16]
 
     @property
-    def source(self) -> str:
+    def author_and_location(self) -> str:
         """Who did it and where, such as "ada on its goal ENG-1"."""
         return f"{self.by} {self.where}"
 
     @property
-    def is_approval(self) -> bool:
+    def is_approving_review(self) -> bool:
         """Whether it is an approving review, also one that is no yes."""
         is_review = self.review is not None and not self.field
         return is_review and (self.effect == "yes" or bool(self.commit))
@@ -145,7 +146,7 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_objection(self) -> bool:
         """Whether it makes the node ask before a merge, until a yes has ended it."""
-        return self.effect not in (*HARMLESS, "stop")
+        return self.effect not in (*HARMLESS_EFFECTS, "stop")
 
 
 def is_later(one: Act, other: Act) -> bool:
@@ -154,16 +155,16 @@ def is_later(one: Act, other: Act) -> bool:
     Two things that came in one act, such as a comment with `automerge`, are not later than each
     other.
     """
-    if other.is_approval:  # it has no position
+    if other.is_approving_review:  # it has no position
         if one.review is None or other.review is None:
-            return one.at >= second_of(other.at)
+            return one.at >= whole_seconds(other.at)
         # The review's own text may be a condition. The forge's ids break a tie.
         return one.review == other.review or (one.at, one.review) > (other.at, other.review)
     has_positions = bool(one.position and other.position)
     if has_positions and (one.position == other.position or not (one.thread or other.thread)):
         return one.position > other.position
     if other.thread:  # the node copies one thread after the other, so times decide first
-        if second_of(one.at) != second_of(other.at):
+        if whole_seconds(one.at) != whole_seconds(other.at):
             return one.at > other.at
         return not one.position or one.position > other.position
     if one.thread:
@@ -173,25 +174,25 @@ def is_later(one: Act, other: Act) -> bool:
     return one.at > other.at or (one.at == other.at and other.effect == "yes")
 
 
-def is_in_view(one: Act, comment: Act) -> bool:
+def could_commenter_see(one: Act, comment: Act) -> bool:
     """Whether the writer of a comment on an item had that item's act before them, whole.
 
     The forge has the whole text of a post that the tracker has cut or lacks.
     """
     is_whole = not one.is_cut or bool(one.thread and comment.thread)
-    return one.by == comment.by or (is_whole and not one.is_apart)
+    return one.by == comment.by or (is_whole and not one.is_from_elsewhere)
 
 
-def in_order(acts: Sequence[Act]) -> tuple[Act, ...]:
+def sorted_by_time(acts: Sequence[Act]) -> tuple[Act, ...]:
     """Sort by time. Within one second, approving reviews come first."""
 
     def rank(one: Act) -> tuple[datetime, bool, datetime, int]:
-        return second_of(one.at), not one.is_approval, one.at, one.position
+        return whole_seconds(one.at), not one.is_approving_review, one.at, one.position
 
     return tuple(sorted(acts, key=rank))
 
 
-def latest_of(acts: Sequence[Act], most: int) -> tuple[Act, ...]:
+def latest_per_author(acts: Sequence[Act], most: int) -> tuple[Act, ...]:
     """Return `most` of the acts, in their order.
 
     It takes the latest of each source, then the one before it, and so on. So a flood from one
@@ -200,12 +201,12 @@ def latest_of(acts: Sequence[Act], most: int) -> tuple[Act, ...]:
     counts = Counter[str]()
     ranks = {}
     for index, one in reversed([*enumerate(acts)]):
-        counts[one.source] += 1
-        ranks[index] = counts[one.source]
+        counts[one.author_and_location] += 1
+        ranks[index] = counts[one.author_and_location]
     return tuple(acts[index] for index in sorted(sorted(ranks, key=ranks.__getitem__)[:most]))
 
 
-def listing_of(acts: Sequence[Act]) -> str:
+def digest_of_acts(acts: Sequence[Act]) -> str:
     """Return a digest of the acts' ids, with which a yes says that its giver has read them all.
 
     An act without its whole text is left out.
@@ -213,6 +214,6 @@ def listing_of(acts: Sequence[Act]) -> str:
     return digest_of(" ".join(sorted(one.id for one in acts if not one.is_cut)).encode())[:16]
 
 
-def second_of(moment: datetime) -> datetime:
+def whole_seconds(moment: datetime) -> datetime:
     """Cut a time to whole seconds, as the forges give theirs."""
     return moment.replace(microsecond=0)

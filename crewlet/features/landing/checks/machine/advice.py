@@ -21,13 +21,13 @@ class Audience(Struct, frozen=True):
 
     - `approvers` are those whose comment there can be a yes.
     - `logins` maps people's handles to their names on the forge.
-    - `has_several`: the item has another request or waiting branch, so an approving comment must
-      say which request it means.
+    - `has_other_requests`: the item has another request or waiting branch, so an approving comment
+      must say which request it means.
     """
 
     approvers: Sequence[str]
     logins: Mapping[str, str] = {}
-    has_several: bool = False
+    has_other_requests: bool = False
 
     def name_of(self, person: str) -> str:
         return self.logins.get(person) or person.rpartition(":")[2]
@@ -56,7 +56,7 @@ def steps_to_merge(
     objections: Objections,
     audience: Audience,
     *,
-    has_yes: bool,
+    has_approval: bool,
     reviewers: Collection[str] = (),
 ) -> RequiredSteps:
     """Return what people must do so that the work is merged.
@@ -64,26 +64,26 @@ def steps_to_merge(
     `reviewers` are the people who might approve, such as the reader. If others have requested
     changes, those take their place.
     """
-    vetoes = landing.pull.vetoes if landing.pull else ()  # people's requests for changes
+    vetoes = landing.pull.change_requests if landing.pull else ()  # people's requests for changes
     if vetoes:
-        reviewers = [one.by for one in vetoes if one.may_say_yes and not one.is_disabled]
-    review_is_yes = objections.allow(reviewers) and bool(reviewers or not vetoes)
+        reviewers = [one.by for one in vetoes if one.may_approve_merge and not one.is_disabled]
+    review_approves_merge = objections.allow(reviewers) and bool(reviewers or not vetoes)
     is_asking = landing.state == "waiting"
     id = landing.request if is_asking else next(iter(landing.keys), "KEY")
     comment = APPROVE
-    if audience.has_several:
+    if audience.has_other_requests:
         comment = f"{APPROVE} {landing.request}" if is_asking else ""
     return RequiredSteps(
         needs_dismissal=any(one.is_disabled for one in vetoes),
         reviewers=tuple(one.by for one in vetoes if not one.is_disabled),
         needs_review=landing.pull is not None and bool(landing.pull.needs_review) and not vetoes,
-        needs_approver=not (has_yes or review_is_yes),
+        needs_approver=not (has_approval or review_approves_merge),
         comment=comment if audience.approvers else "",
         command=f"crewlet approve {argument(id)}",
     )
 
 
-def who_objects(objections: Objections, audience: Audience) -> str:
+def describe_objectors(objections: Objections, audience: Audience) -> str:
     """Begin a sentence that names the people whose comments keep a review from merging."""
     others = [one for one in objections.by if one not in objections.approving]
     waiting = f"{audience.listed(others) or 'A person'} may have asked to wait"

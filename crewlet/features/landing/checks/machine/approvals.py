@@ -12,22 +12,24 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.objections import standing
+from crewlet.features.landing.checks.machine.objections import standing_objections
 from crewlet.features.landing.checks.machine.pull import Review
 from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.transitions import (
-    after_acts,
     submitted,
     suspending_auto_merge,
+    with_approval,
     with_check,
-    with_yes,
+    without_voided_approval,
 )
 
-MAX_USED: Final = 100
+MAX_USED_REVIEWS: Final = 100
 """How many ids of reviews that were already judged a pull request remembers."""
 
 
-def with_reviews(landing: Landing, seen: PullSnapshot, commits: tuple[str, ...]) -> Landing:
+def with_review_approval(
+    landing: Landing, snapshot: PullSnapshot, commits: tuple[str, ...]
+) -> Landing:
     """Return the landing with the yes that the pull request's reviews give it now, if any.
 
     `commits`
@@ -36,45 +38,47 @@ def with_reviews(landing: Landing, seen: PullSnapshot, commits: tuple[str, ...])
     """
     pull = landing.pull
     assert pull is not None
-    current = (one for one in seen.reviews if one.approves and not one.is_agents)
-    approvals = {one.id: one for one in _without_words(current, seen)}
+    current = (one for one in snapshot.reviews if one.approves and not one.is_by_agent)
+    approvals = {one.id: one for one in _without_text(current, snapshot)}
     # An approval that was dismissed before it counted is marked as used too. Otherwise
     # hint.py would expect it to become the yes.
-    ended = (one.id for one in seen.past_approvals if one.id not in pull.used_reviews)
-    used = (*ended, *pull.used_reviews)[-MAX_USED:]
+    ended = (one.id for one in snapshot.past_approvals if one.id not in pull.used_reviews)
+    used = (*ended, *pull.used_reviews)[-MAX_USED_REVIEWS:]
     landing = replace(landing, pull=replace(pull, used_reviews=used))
     unused = [one for one in approvals.values() if one.id not in used and one.commit in commits]
-    is_cut = seen.consent.lineage.is_cut  # what the node has not read cannot count as consent
-    no_review_counts = landing.needs_approver or is_cut or bool(standing(landing, seen.consent))
-    if landing.yes is not None and landing.yes.review is not None:
-        if no_review_counts or (review := approvals.get(landing.yes.review)) is None:
-            landing = replace(after_acts(landing, seen.consent), yes=None)
+    is_cut = snapshot.consent.lineage.is_cut  # what the node has not read cannot count as consent
+    no_review_counts = (
+        landing.needs_approver or is_cut or bool(standing_objections(landing, snapshot.consent))
+    )
+    if landing.approval is not None and landing.approval.review is not None:
+        if no_review_counts or (review := approvals.get(landing.approval.review)) is None:
+            landing = replace(without_voided_approval(landing, snapshot.consent), approval=None)
         else:
-            landing = replace(landing, yes=_yes_of(review, landing))
-    landing = after_acts(landing, seen.consent)
+            landing = replace(landing, approval=_approval_of(review, landing))
+    landing = without_voided_approval(landing, snapshot.consent)
     landing = _with_objections(
-        landing, (*approvals.values(), *_without_words(seen.past_approvals, seen)), seen
+        landing, (*approvals.values(), *_without_text(snapshot.past_approvals, snapshot)), snapshot
     )
     if landing.approved_by:
         return landing
     # Only a review after this time counts. A yes that is still here is for an earlier commit.
-    outdated_at = landing.yes.at if landing.yes else landing.refused_at
+    outdated_at = landing.approval.at if landing.approval else landing.refused_at
     # Try each, the oldest first: one person's approval may count where a later one does not.
     for review in sorted(unused, key=lambda one: (one.at, one.id)):
         if not landing.approved_by and (outdated_at is None or review.at > outdated_at):
-            used = (*used, review.id)[-MAX_USED:]
-            yes = _yes_of(review, landing)
-            landing = replace(landing, pull=replace(pull, used_reviews=used), yes=yes)
-            landing = after_acts(landing, seen.consent)
+            used = (*used, review.id)[-MAX_USED_REVIEWS:]
+            yes = _approval_of(review, landing)
+            landing = replace(landing, pull=replace(pull, used_reviews=used), approval=yes)
+            landing = without_voided_approval(landing, snapshot.consent)
             if no_review_counts:
-                landing = replace(landing, yes=None)
+                landing = replace(landing, approval=None)
     return _submit_if_approved(landing)
 
 
-def _without_words(reviews: Iterable[Review], seen: PullSnapshot) -> list[Review]:
+def _without_text(reviews: Iterable[Review], snapshot: PullSnapshot) -> list[Review]:
     """Leave out the approvals with a text, which may be a condition."""
-    worded = {one.review for one in seen.consent.acts if one.is_objection}
-    return [one for one in reviews if one.id not in worded]
+    with_text = {one.review for one in snapshot.consent.acts if one.is_objection}
+    return [one for one in reviews if one.id not in with_text]
 
 
 def _submit_if_approved(landing: Landing) -> Landing:
@@ -82,25 +86,31 @@ def _submit_if_approved(landing: Landing) -> Landing:
 
     The yes makes up for a missing claim, the verdict of the seat's `reviewer`, or an earlier no.
     """
-    if landing.yes is None or not landing.approved_by:
+    if landing.approval is None or not landing.approved_by:
         return landing
-    landing = with_yes(landing, landing.yes)
+    landing = with_approval(landing, landing.approval)
     if landing.check is None or landing.state not in ("passed", "reviewing", "declined"):
         return landing
-    return submitted(with_check(landing, landing.check.held_by("")))
+    return submitted(with_check(landing, landing.check.with_obstacle("")))
 
 
-def _with_objections(landing: Landing, approvals: Iterable[Review], seen: PullSnapshot) -> Landing:
+def _with_objections(
+    landing: Landing, approvals: Iterable[Review], snapshot: PullSnapshot
+) -> Landing:
     """Require a person's yes if anyone has commented after an approval.
 
     That holds also if a new commit or a dismissal has ended the approval since.
     """
-    for review in () if landing.yes or landing.needs_person or landing.asked else approvals:
-        if later := seen.consent.ending(_yes_of(review, landing)):
+    for review in (
+        () if landing.approval or landing.why_needs_person or landing.why_auto_asks else approvals
+    ):
+        if later := snapshot.consent.act_that_voids(_approval_of(review, landing)):
             word = "yes" if review.approves else "review"  # GitHub hides a dismissed verdict
-            return suspending_auto_merge(landing, sentences.yes_ended(review.by, later.by, word))
+            return suspending_auto_merge(
+                landing, sentences.approval_voided(review.by, later.by, word)
+            )
     return landing
 
 
-def _yes_of(review: Review, landing: Landing) -> Act:
+def _approval_of(review: Review, landing: Landing) -> Act:
     return Act(effect="yes", by=review.by, commit=landing.head, at=review.at, review=review.id)

@@ -10,30 +10,30 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.inputs import ActsRead, RequestRefreshed
-from crewlet.features.landing.checks.machine.landing import ENDED, Hold, Landing
+from crewlet.features.landing.checks.machine.landing import ENDED_STATES, Hold, Landing
 from crewlet.features.landing.checks.machine.reason import Facts, InstructAgent, Merge, ruling
-from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
+from crewlet.features.landing.checks.machine.snapshot_rules import head_of, pull_of
 from crewlet.features.landing.checks.machine.transitions import (
-    after_acts,
     held,
     instructing_agent,
-    quoted,
     submitted,
     with_consent,
+    with_objections_shown,
+    with_quoted_objections,
     with_state,
-    with_words,
+    without_voided_approval,
 )
 
-ASKING: Final = ("waiting", "declined")
+UNAPPROVED_STATES: Final = ("waiting", "declined")
 """The states in which a person was asked to merge, and has not said yes."""
 
 
 def acts_read(landing: Landing, input: ActsRead) -> Landing:
     """Hold approved work again if its yes is not for all that people have done."""
-    new = after_acts(landing, input.consent)
-    if not new.request and new.state not in ENDED:
-        new = with_words(new, input.consent.words)
-    if new.yes == landing.yes or new.state not in ("approved", "submitted"):
+    new = without_voided_approval(landing, input.consent)
+    if not new.request and new.state not in ENDED_STATES:
+        new = with_quoted_objections(new, input.consent.objections)
+    if new.approval == landing.approval or new.state not in ("approved", "submitted"):
         return new
     return held(new, Hold("check", "a new yes, because a person wrote after the last"))
 
@@ -46,15 +46,15 @@ def request_refreshed(landing: Landing, input: RequestRefreshed) -> Landing:
     - `input.shown_at` is set if a person is saying yes right now, and is shown the objections.
     """
     consent = input.consent
-    # `awaits_yes`: an approver's yes is unread in the seat's mailbox. A new objection would replace
-    # the request, and that earlier yes would not count. So store nothing yet, unless another yes is
-    # being given now. That one may also be for withdrawn work, which it brings back.
-    is_left_alone = landing.state in ENDED or consent.lineage.awaits_yes
+    # `has_unread_approval`: an approver's yes is unread in the seat's mailbox. A new objection
+    # would replace the request, and that earlier yes would not count. So store nothing yet, unless
+    # another yes is being given now. That one may also be for withdrawn work, which it brings back.
+    is_left_alone = landing.state in ENDED_STATES or consent.lineage.has_unread_approval
     if landing.state == "merged" or (is_left_alone and input.shown_at is None):
         return landing
     landing = with_consent(acts_read(landing, ActsRead(consent)), consent)
     if input.shown_at is not None:
-        landing = quoted(landing, input.shown_at, input.read)
+        landing = with_objections_shown(landing, input.shown_at, input.read)
     return _without_needless_request(landing, input) if input.merge else landing
 
 
@@ -64,7 +64,7 @@ def _without_needless_request(landing: Landing, input: RequestRefreshed) -> Land
     A request ends when the landing leaves `waiting`, so each of the first three cases withdraws it.
     A request to merge despite a problem with CI (a `waiver`) always stays.
     """
-    if landing.state not in ASKING or landing.check is None or head_of(landing).waiver:
+    if landing.state not in UNAPPROVED_STATES or landing.check is None or head_of(landing).waiver:
         return landing
     match ruling(landing, _facts(landing, input.merge, input.consent)):
         case Merge() if landing.has_pull:
@@ -73,8 +73,10 @@ def _without_needless_request(landing: Landing, input: RequestRefreshed) -> Land
             # The base may have moved since the pass. This hold waits for no person: the lander
             # checks the work on the current base, and then merges it.
             return replace(with_state(landing, "held"), hold=Hold("check", "its check"))
-        case InstructAgent() as tell:  # wake the agent, which must first read people's instructions
-            return instructing_agent(landing, tell)
+        case (
+            InstructAgent() as instruction
+        ):  # wake the agent, which must first read people's instructions
+            return instructing_agent(landing, instruction)
         case _:
             return landing
 
@@ -82,10 +84,10 @@ def _without_needless_request(landing: Landing, input: RequestRefreshed) -> Land
 def _facts(landing: Landing, merge: str, consent: Consent) -> Facts:
     """Return the input for `ruling`, which decides whether the work may merge.
 
-    A pull request has its own stored `merge`. It may also have a `doubt`: a reason why only a
+    A pull request has its own stored `merge`. It may also have a `why`: a reason why only a
     person may merge its commits.
     """
     assert landing.check is not None
-    doubt = pull_of(landing).compared.doubt if landing.has_pull else ""
+    why = pull_of(landing).compared.why_needs_person if landing.has_pull else ""
     merge = pull_of(landing).merge if landing.has_pull else merge
-    return Facts(merge=merge, found=landing.check, doubt=doubt, consent=consent)
+    return Facts(merge=merge, check_result=landing.check, why_needs_person=why, consent=consent)

@@ -9,7 +9,7 @@ from datetime import datetime
 from msgspec import Struct
 
 from crewlet.agents.workspaces.repository import Commit
-from crewlet.features.landing.checks.machine.verdict import Finding, Quote
+from crewlet.features.landing.checks.machine.verdict import CheckResult, Quote
 from crewlet.turns.contract.branch import FileChange
 
 
@@ -55,7 +55,7 @@ class Work(Struct, frozen=True, kw_only=True):
     files: tuple[FileChange, ...] = ()
     file_count: int = 0
     unpushed: str = ""
-    check: Finding | None = None
+    check: CheckResult | None = None
     sent_back: int = 0
 
     # people/views.py fills these in.

@@ -14,19 +14,19 @@ from msgspec import Struct
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.common.wording import counted
-from crewlet.features.landing.checks.machine import thread as threads
-from crewlet.features.landing.checks.machine.acts import Act, in_order, second_of
+from crewlet.features.landing.checks.machine import comment_rules as threads
+from crewlet.features.landing.checks.machine.acts import Act, sorted_by_time, whole_seconds
 from crewlet.features.landing.checks.machine.advice import (
     Audience,
     RequiredSteps,
+    describe_objectors,
     steps_to_merge,
-    who_objects,
 )
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.objections import objections as objections_of
 from crewlet.features.landing.checks.machine.pull import Objections
-from crewlet.features.landing.checks.machine.snapshot import head_of
+from crewlet.features.landing.checks.machine.snapshot_rules import head_of
 
 TAG_PREFIX: Final = "hint-"
 """The start of the `turn` field of a comment that is only a hint. `Hint.tag` has the rest."""
@@ -38,10 +38,10 @@ _TO_MERGE: Final = "to merge."
 BY_REVIEW: Final = f"Approve the pull request in a review without a text {_TO_MERGE}"
 _OWN_REVIEW: Final = "approve in a review without a text"
 
-TAKEN_WITHIN: Final = timedelta(minutes=10)
+APPROVAL_APPLIED_WITHIN: Final = timedelta(minutes=10)
 """How long a yes in the thread may take to reach the landing. After that, it never will."""
 
-READ_LATE: Final = timedelta(days=1)
+MAX_APPROVAL_AGE: Final = timedelta(days=1)
 """After a long pause of the node, an older comment on a forge is no yes."""
 
 
@@ -49,24 +49,24 @@ class Hint(Struct, frozen=True):
     """A reply that tells a person what would merge the work.
 
     - `post` is what the person wrote. The reply goes to the same thread.
-    - `text` is the whole reply, and `way` is its last sentence, which says what to do.
-    - `since` is when the commit passed or last had a yes, valid or not. The same `way` is posted
-      only once after that time.
-    - `follows_words` says that the agent is going to reply to the post too.
-    - `names_request` says that `way` has the id of the open request.
+    - `text` is the whole reply, and `next_step` is its last sentence, which says what to do.
+    - `since` is when the commit passed or last had a yes, valid or not. The same `next_step` is
+      posted only once after that time.
+    - `follows_agent_reply` says that the agent is going to reply to the post too.
+    - `names_request` says that `next_step` has the id of the open request.
     """
 
     post: Act
     text: str
-    way: str
+    next_step: str
     since: datetime
-    follows_words: bool
+    follows_agent_reply: bool
     names_request: bool = False
 
     @property
     def tag(self) -> str:
-        """The `turn` field of the node's comment. It is equal for hints with the same `way`."""
-        return TAG_PREFIX + digest_of(self.way.encode())[:16]
+        """The `turn` field of the node's comment. Hints with the same `next_step` share it."""
+        return TAG_PREFIX + digest_of(self.next_step.encode())[:16]
 
 
 class Situation(Struct, frozen=True, kw_only=True):
@@ -96,11 +96,11 @@ def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hi
     posts = _posts(landing, situation)
     if not (why := _what_is_missing(landing, situation, posts, audience)):
         return []
-    yeses = (one.at for one in posts if one.effect == "yes" or _has_failed(one, audience))
-    since = second_of(max([landing.passed.at, *yeses]))
+    approvals = (one.at for one in posts if one.effect == "yes" or _has_failed(one, audience))
+    since = whole_seconds(max([landing.passed.at, *approvals]))
     # A recorded approval no longer counts if someone's later words or no have ended it.
-    has_yes = bool(landing.approved_by) and not _yeses_since_words(posts)[1]
-    is_held = landing.has_pull and not has_yes
+    has_approval = bool(landing.approved_by) and not _approvals_since_objection(posts)[1]
+    is_held = landing.has_pull and not has_approval
     objections = objections_of(landing, situation.consent) if is_held else Objections()
     written = _latest_by_thread(posts)
     number = landing.pull.number if landing.pull and objections.by else 0
@@ -109,14 +109,16 @@ def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hi
         written = [Act(effect="courtesy", by="", at=since, thread=number), *written]
     result = []
     for post in written:
-        reviewers = [post.by] if _is_writers(post) else []
-        way = steps_to_merge(landing, objections, audience, has_yes=has_yes, reviewers=reviewers)
-        who, how = _describe_steps(landing, way, post, audience)
-        text = " ".join(filter(None, (_objectors_sentence(way, objections, audience), who, how)))
-        follows_words = post.handled == "words" and bool(post.field)
+        reviewers = [post.by] if _is_by_collaborator(post) else []
+        steps = steps_to_merge(
+            landing, objections, audience, has_approval=has_approval, reviewers=reviewers
+        )
+        who, how = _describe_steps(landing, steps, post, audience)
+        text = " ".join(filter(None, (_objectors_sentence(steps, objections, audience), who, how)))
+        follows_agent_reply = post.handled_as == "words" and bool(post.field)
         names_request = bool(landing.request) and landing.request in how
         result.append(
-            Hint(post, f"{NOT_YET} {why}. {text}", how, since, follows_words, names_request)
+            Hint(post, f"{NOT_YET} {why}. {text}", how, since, follows_agent_reply, names_request)
         )
     return result
 
@@ -127,8 +129,8 @@ def _posts(landing: Landing, situation: Situation) -> tuple[Act, ...]:
         one for one in situation.consent.acts if one.is_own and one.ancestor == situation.ancestor
     )
     posts = [one for one in own if one.field == "comment" or one.thread]
-    yes = landing.yes or landing.last_yes
-    return in_order([*posts, yes] if yes and not yes.position else posts)
+    approval = landing.approval or landing.last_approval
+    return sorted_by_time([*posts, approval] if approval and not approval.position else posts)
 
 
 def for_reply(found: Sequence[Hint]) -> Hint | None:
@@ -137,7 +139,7 @@ def for_reply(found: Sequence[Hint]) -> Hint | None:
     The comment to which the agent replies will replace the request to merge with a new one, so the
     present request's id would merge nothing. A hint with that id is left out, and the node posts
     a hint with the new id after the turn."""
-    if not found or (found[-1].follows_words and found[-1].names_request):
+    if not found or (found[-1].follows_agent_reply and found[-1].names_request):
         return None
     return found[-1]
 
@@ -147,12 +149,12 @@ def _latest_by_thread(posts: Sequence[Act]) -> list[Act]:
 
     A yes by command or button is in no thread.
     """
-    written = [one for one in posts if (one.thread or one.field) and one.handled != "answer"]
+    written = [one for one in posts if (one.thread or one.field) and one.handled_as != "answer"]
     latest = {one.thread: one for one in written}
     return [one for one in written if latest[one.thread] is one]
 
 
-def _is_writers(post: Act) -> bool:
+def _is_by_collaborator(post: Act) -> bool:
     """Whether the post's author may push. Only such people's posts are copied to the item."""
     return bool(post.position) or post.effect == "yes"
 
@@ -161,10 +163,11 @@ def _what_is_missing(
     landing: Landing, situation: Situation, posts: Sequence[Act], audience: Audience
 ) -> str:
     """Return why the work is not merged, or '' if it needs nothing from a person."""
-    yeses, ended_by = _yeses_since_words(posts)
+    approvals, ended_by = _approvals_since_objection(posts)
     commits = ("", landing.head, *head_of(landing).earlier)
     if any(
-        one.commit in commits and _is_pending(landing, situation.now, posts, one) for one in yeses
+        one.commit in commits and _is_pending(landing, situation.now, posts, one)
+        for one in approvals
     ):
         return ""
     if landing.pull is not None and landing.pull.needs_review:
@@ -179,61 +182,63 @@ def _what_is_missing(
         return _why_failed(posts[-1], audience)
     if ended_by and threads.was_shown(landing, max(one.at for one in posts if one.effect == "yes")):
         return f"{audience.listed([ended_by])} wrote after the last approval"
-    return "it needs an approval" if _needs_yes(landing, situation) else ""
+    return "it needs an approval" if _needs_approval(landing, situation) else ""
 
 
-def _is_pending(landing: Landing, now: datetime, posts: Sequence[Act], yes: Act) -> bool:
+def _is_pending(landing: Landing, now: datetime, posts: Sequence[Act], approval: Act) -> bool:
     """Whether this yes is in the thread and has yet to reach the landing, but is expected to.
 
     A comment has reached it once it is in `landing.taken`, and a review once it is in
     `used_reviews`.
     """
-    if now - (yes.read_at or yes.at) > TAKEN_WITHIN or not threads.was_shown(landing, yes.at):
+    if now - (approval.read_at or approval.at) > APPROVAL_APPLIED_WITHIN or not threads.was_shown(
+        landing, approval.at
+    ):
         return False
-    if landing.refused_at is not None and yes.at <= landing.refused_at:
+    if landing.refused_at is not None and approval.at <= landing.refused_at:
         return False
-    if yes.field:
-        return all(one.position != yes.position for one in landing.taken)
-    if landing.pull is None or yes.review is None:
+    if approval.field:
+        return all(one.position != approval.position for one in landing.handled_comments)
+    if landing.pull is None or approval.review is None:
         return False
     # A later approval of the same person replaces it.
-    own = (one for one in posts if one.effect == "yes" and one.by == yes.by)
-    reviews = {yes.review, *(one.review for one in own if one.at > yes.at)}
+    own = (one for one in posts if one.effect == "yes" and one.by == approval.by)
+    reviews = {approval.review, *(one.review for one in own if one.at > approval.at)}
     return reviews.isdisjoint(landing.pull.used_reviews)
 
 
 def _has_failed(post: Act, audience: Audience) -> bool:
     """Whether an approver's `crewlet approve` did not count as a yes."""
-    is_go_ahead = post.reading is not None and post.reading.meaning == "go-ahead"
-    return is_go_ahead and post.handled == "words" and post.by in audience.approvers
+    is_go_ahead = post.parsed is not None and post.parsed.meaning == "go-ahead"
+    return is_go_ahead and post.handled_as == "words" and post.by in audience.approvers
 
 
-def _why_failed(yes: Act, audience: Audience) -> str:
+def _why_failed(approval: Act, audience: Audience) -> str:
     """Say why an approver's `crewlet approve` did not count."""
-    start = f"the last yes of {audience.listed([yes.by])} did not count"
-    if (age := (yes.read_at or yes.at) - yes.at) > READ_LATE:
+    start = f"the last yes of {audience.listed([approval.by])} did not count"
+    if (age := (approval.read_at or approval.at) - approval.at) > MAX_APPROVAL_AGE:
         return f"{start}, because it was {counted(age.days, 'day')} old when the node read it"
     return f"{start}, because it was not their own new comment about this commit alone"
 
 
-def _yeses_since_words(posts: Sequence[Act]) -> tuple[list[Act], str]:
+def _approvals_since_objection(posts: Sequence[Act]) -> tuple[list[Act], str]:
     """Return the yeses that no objection follows, and who has ended the last yes.
 
     That name is '' if the last yes still counts, or if there never was one.
     """
-    yeses: list[Act] = []
+    approvals: list[Act] = []
     ended_by = ""
     for post in posts:
         if post.effect == "yes":
-            yeses.append(post)
+            approvals.append(post)
             ended_by = ""
-        elif yeses and post.is_objection:
-            yeses = []
+        elif approvals and post.is_objection:
+            approvals = []
             ended_by = post.by
-    return yeses, ended_by
+    return approvals, ended_by
 
 
-def _needs_yes(landing: Landing, situation: Situation) -> bool:
+def _needs_approval(landing: Landing, situation: Situation) -> bool:
     """Whether the work needs a yes. While CI runs, this foresees that `auto` will ask."""
     consent = situation.consent
     if (
@@ -241,63 +246,69 @@ def _needs_yes(landing: Landing, situation: Situation) -> bool:
         or consent.mode(situation.merge) != "auto"
     ):
         return True
-    is_due = landing.state == "submitted" and landing.pull is not None and landing.pull.needs_yes
-    return is_due or bool(consent.words) or landing.needs_yes(consent.automerge)
+    is_due = (
+        landing.state == "submitted" and landing.pull is not None and landing.pull.needs_approval
+    )
+    return is_due or bool(consent.objections) or landing.needs_approval(consent.automerge)
 
 
 # -- the words -------------------------------------------------------------------------
 
 
-def _objectors_sentence(way: RequiredSteps, objections: Objections, audience: Audience) -> str:
+def _objectors_sentence(steps: RequiredSteps, objections: Objections, audience: Audience) -> str:
     """Return a sentence on whose comments keep a review from being the yes, or ''."""
-    if way.needs_approver and not objections.allow(way.reviewers):
+    if steps.needs_approver and not objections.allow(steps.reviewers):
         if objections.needs_approver:
-            return f"{who_objects(objections, audience)}, and a review alone does not end that."
+            return (
+                f"{describe_objectors(objections, audience)}, and a review alone does not end that."
+            )
         needed = f"that of {audience.listed(objections.reviewers)}"
         if objections.approving:
             needed = f"one of {audience.listed(objections.reviewers)} that has no text"
-        return f"{who_objects(objections, audience)}, so no review merges it without {needed}."
-    if set(objections.by) <= set(way.reviewers):
+        return (
+            f"{describe_objectors(objections, audience)}, so no review merges it without {needed}."
+        )
+    if set(objections.by) <= set(steps.reviewers):
         return ""
-    return f"{who_objects(objections, audience)}, so a colleague's review is no yes."
+    return f"{describe_objectors(objections, audience)}, so a colleague's review is no yes."
 
 
 def _describe_steps(
-    landing: Landing, way: RequiredSteps, post: Act, audience: Audience
+    landing: Landing, steps: RequiredSteps, post: Act, audience: Audience
 ) -> tuple[str, str]:
     """Return two sentences: who may say yes, and what the post's writer can do to merge."""
     names = audience.listed(audience.approvers, "or")
-    may_comment = post.by in audience.approvers and bool(way.comment)
-    yes = f"run `{way.command}`"
-    if way.comment:
-        yes = f"{'' if may_comment else f'ask {names} to '}comment `{way.comment}`"
-    review = _review(way, post, audience)
-    if way.needs_dismissal:  # its message may end a yes
-        rest = [review, yes if way.needs_approver else ""]
+    may_comment = post.by in audience.approvers and bool(steps.comment)
+    approval = f"run `{steps.command}`"
+    if steps.comment:
+        approval = f"{'' if may_comment else f'ask {names} to '}comment `{steps.comment}`"
+    review = _review(steps, post, audience)
+    if steps.needs_dismissal:  # its message may end a yes
+        rest = [review, approval if steps.needs_approver else ""]
         return "", _to_merge(", then ".join(filter(None, ["dismiss that review", *rest])))
-    if way.needs_approver:
-        return "", _to_merge(f"{yes}, and also {review}," if review else yes)
+    if steps.needs_approver:
+        return "", _to_merge(f"{approval}, and also {review}," if review else approval)
     if review:
-        is_own = way.reviewers in ((), (post.by,))
+        is_own = steps.reviewers in ((), (post.by,))
         return "A comment cannot replace that review.", BY_REVIEW if is_own else _to_merge(review)
     if may_comment:
-        but = "" if _is_writers(post) else ", but not by a review if they may not push"
-        return f"{names} may approve{but}.", _to_merge(yes)
+        but = "" if _is_by_collaborator(post) else ", but not by a review if they may not push"
+        return f"{names} may approve{but}.", _to_merge(approval)
     who = "No comment can approve."
-    if way.comment:
-        who = f"Only {names} may comment `{way.comment}`."
+    if steps.comment:
+        who = f"Only {names} may comment `{steps.comment}`."
     if not landing.has_pull or head_of(landing).waiver:  # a review waives no CI
-        return who, _to_merge(f"run `{way.command}`")
-    if _is_writers(post):
+        return who, _to_merge(f"run `{steps.command}`")
+    if _is_by_collaborator(post):
         return who, BY_REVIEW
     return who, "An approving review merges it if crewlet knows that its author may push."
 
 
-def _review(way: RequiredSteps, post: Act, audience: Audience) -> str:
+def _review(steps: RequiredSteps, post: Act, audience: Audience) -> str:
     """Return the words that ask for the review which the forge demands, or ''."""
-    if way.reviewers not in ((), (post.by,)):
-        return f"ask {audience.listed(way.reviewers)} to {_OWN_REVIEW}"
-    return _OWN_REVIEW if way.reviewers or way.needs_review else ""
+    if steps.reviewers not in ((), (post.by,)):
+        return f"ask {audience.listed(steps.reviewers)} to {_OWN_REVIEW}"
+    return _OWN_REVIEW if steps.reviewers or steps.needs_review else ""
 
 
 def _to_merge(order: str) -> str:

@@ -15,18 +15,18 @@ from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import (
     NEVER,
     AgentReview,
+    Fixer,
     HandledComment,
     Hold,
     Item,
     LastTurn,
-    Mender,
     Move,
 )
 from crewlet.features.landing.checks.machine.undo import Undo
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.turns.runs.request import Verdict
 
-type Claiming = Literal["new", "kept", "lapsed"]
+type ClaimChange = Literal["new", "kept", "lapsed"]
 
 
 class Stale(CrewletError):
@@ -47,7 +47,7 @@ class Started(Input, frozen=True):
     - `tip` is the base's commit now, and `has_tip` says that the checkout contains it.
     - `tasks` are the ids that senders gave the turn's tasks.
     - `conversation` names the turn's conversation or task.
-    - For a turn in a `chat`, `asked_at` is the time of its first new message.
+    - For a turn in a `chat`, `ordered_at` is the time of its first new message.
 
     The other fields are as in `Landing`.
     """
@@ -55,12 +55,12 @@ class Started(Input, frozen=True):
     base: str
     starts: tuple[str, ...]
     items: tuple[Item, ...] = ()
-    is_aside: bool = False
+    is_by_non_assignee: bool = False
     tip: str = ""
     has_tip: bool = False
     tasks: tuple[str, ...] = ()
     chat: str = ""
-    asked_at: datetime | None = None
+    ordered_at: datetime | None = None
     conversation: str = ""
     has_outsider: bool = False
 
@@ -82,18 +82,18 @@ class Replayed(Input, frozen=True):
     old: str
     work: Work
     starts: tuple[str, ...]
-    needs_person: str = ""
+    why_needs_person: str = ""
 
 
-class Read(Input, frozen=True):
+class ItemRead(Input, frozen=True):
     """The agent has read an item's history up to `position`.
 
-    `had_words`: the new part had something for the agent, such as a person's comment.
+    `had_updates`: the new part had something for the agent, such as a person's comment.
     """
 
     key: str
     position: int
-    had_words: bool
+    had_updates: bool
 
 
 class Answered(Input, frozen=True, kw_only=True):
@@ -106,17 +106,17 @@ class Answered(Input, frozen=True, kw_only=True):
     - `lapsed`: the turn has taken it back, or a comment or change has reached the agent since.
     """
 
-    source: LastTurn
+    last_turn: LastTurn
     base: str
     answer: str = ""
     items: tuple[Item, ...] = ()
-    claim: Claiming = "kept"
-    needs_person: str = ""
-    offers_help: bool = False
+    claim: ClaimChange = "kept"
+    why_needs_person: str = ""
+    may_offer_delegated_work: bool = False
     """The seat merges and has a model, so its work for a colleague's item is offered."""
-    has_guest: bool = False
+    has_outsider_text: bool = False
     """An outsider has written on the turn's item, which limits the turn's tools."""
-    told_at: datetime = NEVER
+    instructed_until: datetime = NEVER
     """This turn was told of `automerge` and of instructions up to this time."""
     automerge: str = ""
     """Who has set `automerge`, with which a claim counts also for work that was stopped."""
@@ -125,18 +125,18 @@ class Answered(Input, frozen=True, kw_only=True):
 class Passed(Input, frozen=True):
     """The check has passed.
 
-    `merge` and `reviewer` are the seat's settings now. The seat `submits` work if it has a `forge`.
-    The other fields are as in `reason.Facts`.
+    `merge` and `reviewer` are the seat's settings now. The seat `has_forge` work if it has a
+    `forge`. The other fields are as in `reason.Facts`.
     """
 
-    found: Finding
+    check_result: CheckResult
     merge: str
     in_turn: bool
     hold: Hold | None = None
-    submits: bool = False
+    has_forge: bool = False
     reviewer: str = ""
     is_paused: bool = False
-    doubt: str = ""
+    why_needs_person: str = ""
     consent: Consent = Consent()
     is_deleted: bool = False
     is_refused: bool = False
@@ -149,7 +149,7 @@ class ActsRead(Input, frozen=True):
     consent: Consent
 
 
-class TakingBack(Input, frozen=True):
+class MovedBackInTurn(Input, frozen=True):
     """A turn of the seat has moved an item back, and still runs."""
 
     move: Move
@@ -161,22 +161,22 @@ class MovedBack(Input, frozen=True):
     move: Move
 
 
-class Flagged(Input, frozen=True):
+class SafetyStopped(Input, frozen=True):
     """The model's provider has stopped a turn on the branch as unsafe."""
 
 
 class Reviewed(Input, frozen=True):
     """The seat's reviewer has decided. A no sends the work back at most `rounds` times."""
 
-    opinion: AgentReview
+    review: AgentReview
     rounds: int
 
 
 class Failed(Input, frozen=True):
     """The check has failed. With `is_rerun`, an earlier attempt may have had this verdict."""
 
-    found: Finding
-    mender: Mender
+    check_result: CheckResult
+    fixer: Fixer
     in_turn: bool
     is_rerun: bool = False
 
@@ -187,7 +187,7 @@ class Unchanged(Input, frozen=True):
     `goals` are those of its items that need no change of their own, because their parts are done.
     """
 
-    found: Finding
+    check_result: CheckResult
     merge: str
     goals: tuple[str, ...] = ()
 
@@ -228,11 +228,11 @@ class CommentHandled(Input, frozen=True):
     `decided` has its verdict, if that is to be applied directly and not through a request.
     """
 
-    taken: HandledComment
+    comment: HandledComment
     decided: Decided | None = None
 
 
-class Refused(Input, frozen=True):
+class PushRefused(Input, frozen=True):
     """The node cannot push the merge of `head`."""
 
     head: str
@@ -240,9 +240,9 @@ class Refused(Input, frozen=True):
 
 
 class Merged(Input, frozen=True):
-    found: Finding
+    check_result: CheckResult
     in_turn: bool = False
-    has_news: bool = False
+    has_unread_updates: bool = False
     """There is news that the agent has yet to read, so its items stay open."""
 
 
@@ -258,7 +258,7 @@ class Restored(Input, frozen=True):
     head: str
 
 
-class Moved(Input, frozen=True):
+class Reassigned(Input, frozen=True):
     """The item's new assignee goes on with the branch."""
 
     seat: str
@@ -268,7 +268,7 @@ class Stranded(Input, frozen=True):
     """No turn will take up the passed work, nor the replies on these `channels`."""
 
     channels: tuple[str, ...]
-    has_guest: bool = False
+    has_outsider_text: bool = False
     """An outsider may have written on the item that the work is for."""
 
 

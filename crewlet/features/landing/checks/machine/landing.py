@@ -20,7 +20,7 @@ from crewlet.features.landing.checks.machine.acts import Act, CommentEffect
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.pull import Pull
 from crewlet.features.landing.checks.machine.undo import Undo
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.branch import MergeRecord
 from crewlet.turns.runs.request import Verdict
@@ -41,15 +41,15 @@ State = Literal[
 ]
 """The states besides the usual ones:
 
-- `failed`: the check or the merge has failed. `Landing.mender` says who acts next.
+- `failed`: the check or the merge has failed. `Landing.fixer` says who acts next.
 - `held`: the work waits for what `Landing.hold` names.
 - `reviewing`: it waits for the agent that is the seat's `reviewer`.
 - `declined`: a person has said no, or the request has expired.
 - `withdrawn`: its item was closed or taken away from the seat.
 """
 
-ENDED: Final[tuple[State, ...]] = ("merged", "withdrawn")
-MERGEABLE: Final[tuple[State, ...]] = (
+ENDED_STATES: Final[tuple[State, ...]] = ("merged", "withdrawn")
+MERGEABLE_STATES: Final[tuple[State, ...]] = (
     "passed",
     "held",
     "reviewing",
@@ -59,7 +59,7 @@ MERGEABLE: Final[tuple[State, ...]] = (
 )
 """The states in which a person's yes counts."""
 
-type Mender = Literal["agent", "node", "person"]
+type Fixer = Literal["agent", "node", "person"]
 """Who acts next after a failure."""
 
 PAUSED: Final = "held"
@@ -69,15 +69,16 @@ NEVER: Final = datetime.fromtimestamp(0, UTC)
 
 
 class Item(Struct, frozen=True, omit_defaults=True):
-    """An item that the branch is for. `claim` is the state that the agent has asked for, or ''.
+    """An item that the branch is for.
 
-    `read` is the position in the tracker's log up to which the agent has read the item.
+    - `claimed_state` is the state that the agent has asked for, such as `done`, or ''.
+    - `read_position` is the position in the tracker's log up to which the agent has read the item.
     """
 
     key: str
     id: str
-    claim: str = ""
-    read: int = 0
+    claimed_state: str = field(default="", name="claim")
+    read_position: int = field(default=0, name="read")
 
 
 class Hold(Struct, frozen=True):
@@ -139,11 +140,11 @@ class LastTurn(Struct, frozen=True, kw_only=True):
     - `conversation` names its item, conversation or task.
     - `turn_key` identifies the turn, and is the same in all its attempts.
     - `is_trusted`: no outsider's message woke it.
-    - `posts`: its answer is posted in its conversation.
+    - `posts_answer`: its answer is posted in its conversation.
     - `sent_back` counts the failed checks that it was sent.
     - `verdict` is the text of its own verdict, if the landing's `check` is about other work.
-    - `given_up` has its questions to colleagues whose reply no turn has taken up. A person then
-      decides.
+    - `abandoned_questions` has its questions to colleagues whose reply no turn has taken up. A
+      person then decides.
     """
 
     origin: Origin = Origin(turn_id="")
@@ -151,10 +152,10 @@ class LastTurn(Struct, frozen=True, kw_only=True):
     turn_key: str = field(default="", name="step")
     began: datetime = NEVER
     is_trusted: bool = False
-    posts: bool = False
+    posts_answer: bool = field(default=False, name="posts")
     sent_back: int = 0
     verdict: str = ""
-    given_up: tuple[str, ...] = ()
+    abandoned_questions: tuple[str, ...] = field(default=(), name="given_up")
 
 
 # -- effects: each may be repeated -----------------------------------------------------
@@ -177,11 +178,11 @@ class AskForHelp(Struct, frozen=True, tag=True, omit_defaults=True):
 
 
 class AskReviewer(Struct, frozen=True, tag=True):
-    opinion: AgentReview
+    review: AgentReview = field(name="opinion")
 
 
 class EndReview(Struct, frozen=True, tag=True):
-    opinion: AgentReview
+    review: AgentReview = field(name="opinion")
 
 
 class CloseQuestion(Struct, frozen=True, tag=True):
@@ -211,7 +212,7 @@ class Post(Struct, frozen=True, tag=True):
 class Record(Struct, frozen=True, tag=True):
     """Record `work_checked`."""
 
-    found: Finding
+    check_result: CheckResult = field(name="found")
 
 
 class RecordUndo(Struct, frozen=True, tag=True):
@@ -256,48 +257,48 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The base's commits that the checkout was given. The unmerged work began at the first."""
     merges: tuple[MergeRecord, ...] = ()
     """The latest merges of the branch's earlier work."""
-    late: str = ""
+    late_commit: str = field(default="", name="late")
     """A head that came too late for the merge. It is new work only from the next turn on."""
-    made_for: str = ""
+    made_for_item: str = field(default="", name="made_for")
     """The id of the item whose conversation has made the branch."""
-    is_aside: bool = False
+    is_by_non_assignee: bool = field(default=False, name="is_aside")
     """The seat is not that item's assignee, so a new assignee does not take the branch over."""
     items: tuple[Item, ...] = ()
-    helps: str = ""
+    delegated_from: str = field(default="", name="helps")
     """The key of the item for which a colleague has asked for this work. It is not in `items`."""
     undo: Undo | None = None
     """The command for which the node has begun the branch, with a revert."""
-    source: LastTurn = LastTurn()
+    last_turn: LastTurn = field(default=LastTurn(), name="source")
     answer: str = ""
     """The start of the agent's last answer."""
     description: str = ""
     """The answer for the body of its pull request, from the turn `described_in`."""
     described_in: str = ""
 
-    claim: str = ""
+    claimed_commit: str = field(default="", name="claim")
     """The commit that the agent has called finished. News for the agent clears it."""
     passed: Pass | None = None
     earlier_passes: tuple[tuple[str, datetime], ...] = ()
     """The unmerged commits before the head that have passed, each with that time."""
-    taken: tuple[HandledComment, ...] = ()
+    handled_comments: tuple[HandledComment, ...] = field(default=(), name="taken")
     """What the latest commands and courtesy in comments have done. That never changes."""
     chat: str = ""
     """The conversation in which the work began, or '' if it began on an item."""
-    asked_at: datetime = NEVER
+    ordered_at: datetime = field(default=NEVER, name="asked_at")
     """The time of the message in `chat` that ordered the work."""
     worked_in: tuple[str, ...] = field(default=(), name="places")
     """The conversations whose turns have had its checkout, since the unmerged work began."""
-    words: tuple[Act, ...] | None = None
+    quoted_objections: tuple[Act, ...] | None = field(default=None, name="words")
     """The objections that its request quotes, or that the next one will. No rule reads them."""
-    unquoted: int = 0
+    unquoted_count: int = field(default=0, name="unquoted")
     """How many further objections there are."""
-    shown: dict[str, datetime] = {}
+    act_shown_at: dict[str, datetime] = field(default_factory=dict, name="shown")
     """When a person was first shown each act with its whole text, by the act's id."""
-    told_at: datetime = NEVER
+    instructed_until: datetime = field(default=NEVER, name="told_at")
     """The agent was told of `automerge`, and of its giver's instructions, up to this time."""
     has_outsider: bool = False
     """An outsider's turn could write to the checkout."""
-    yes: Act | None = None
+    approval: Act | None = field(default=None, name="yes")
     """The yes by which the work is on its way to the merge."""
     acts: tuple[Act, ...] = ()
     """The yeses, noes and stops that are stored only here, in the order of their arrival."""
@@ -307,46 +308,46 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Items that the agent's running turn has moved back. They hold the merge until it ends."""
     is_deleted: bool = False
     """The branch was gone at the last pass."""
-    foreign: str = ""
+    foreign_commit: str = field(default="", name="foreign")
     """The last head that someone other than a turn has pushed."""
     reason: str = ""
     """Why the work is being merged, or was."""
     automerge: str = ""
     """The person whose `automerge` is that reason, or ''."""
 
-    unmerged: str = ""
+    unmerged_commit: str = field(default="", name="unmerged")
     """The last commit that has passed without an open item, until it is merged or refused."""
-    left_at: datetime | None = None
+    left_over_at: datetime | None = field(default=None, name="left_at")
     """When the node found that no turn is going to offer or merge that commit."""
 
     hold: Hold | None = None
-    needs_person: str = ""
+    why_needs_person: str = field(default="", name="needs_person")
     """Why only a yes merges the branch. It stays until the merge."""
-    asked: str = ""
+    why_auto_asks: str = field(default="", name="asked")
     """Why `auto` asks about the branch from now on, unless a person sets `automerge`."""
     tasks: tuple[str, ...] = ()
     """The ids of the latest tasks that have had its checkout since its last merge."""
 
     request: str = ""
     """The id of the request that asks, or has asked, a person to merge this head."""
-    offer: str = ""
+    request_reason: str = field(default="", name="offer")
     """Why that request asks, apart from people's objections."""
     requests: int = 0
     """How many requests were opened. It makes the id of each new one differ."""
-    outdated: tuple[str, ...] = ()
+    outdated_requests: tuple[str, ...] = field(default=(), name="outdated")
     """Recent requests that miss a later objection. No yes to one of them counts."""
-    answered: str = ""
+    answered_request: str = field(default="", name="answered")
     """The id of the last request whose answer has been applied to this landing."""
     send_backs: int = 0
     """How often a person has sent the work back with a reason."""
     in_turn: bool = False
     """The turn that checked the work merges it too, and not the lander."""
 
-    opinion: AgentReview | None = None
+    agent_review: AgentReview | None = field(default=None, name="opinion")
     rejections: int = 0
     """How often a review has sent the work back."""
 
-    mender: Mender = "agent"
+    fixer: Fixer = field(default="agent", name="mender")
     rechecks: int = 0
     """The lander's failed checks of this head."""
 
@@ -372,7 +373,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.work.head
 
     @property
-    def check(self) -> Finding | None:
+    def check(self) -> CheckResult | None:
         return self.work.check
 
     @property
@@ -389,7 +390,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_nodes_revert(self) -> bool:
         """Whether the work is a revert that the node has made, and no agent has answered for."""
-        return self.undo is not None and not self.source.turn_key
+        return self.undo is not None and not self.last_turn.turn_key
 
     @property
     def keys(self) -> tuple[str, ...]:
@@ -397,14 +398,14 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return tuple(sorted(item.key for item in self.items))
 
     @property
-    def claims(self) -> dict[str, str]:
+    def claimed_states(self) -> dict[str, str]:
         """The state that the agent has asked for, by the key of each claimed item."""
-        return {item.key: item.claim for item in self.items if item.claim}
+        return {item.key: item.claimed_state for item in self.items if item.claimed_state}
 
     @property
     def is_claimed(self) -> bool:
         """Whether the agent has called the current head finished."""
-        return bool(self.claim) and self.claim == self.head
+        return bool(self.claimed_commit) and self.claimed_commit == self.head
 
     @property
     def opened_at(self) -> datetime | None:
@@ -421,15 +422,15 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return pull.first_try.replace(microsecond=0)
 
     @property
-    def last_yes(self) -> Act | None:
+    def last_approval(self) -> Act | None:
         """The most recent yes, even one that has ended. It merges nothing."""
         return next((one for one in reversed(self.acts) if one.effect == "yes"), None)
 
     @property
-    def go_ahead(self) -> Act | None:
+    def last_direct_approval(self) -> Act | None:
         """The last yes other than a review. It ends all earlier holds, also for later commits."""
-        yeses = (one for one in reversed(self.acts) if one.effect == "yes")
-        return next((one for one in yeses if one.review is None), None)
+        approvals = (one for one in reversed(self.acts) if one.effect == "yes")
+        return next((one for one in approvals if one.review is None), None)
 
     @property
     def refused_at(self) -> datetime | None:
@@ -439,12 +440,12 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def stopped_by(self) -> str:
         """Who has last said no or moved the item back since the go-ahead, other than the seat."""
-        since = takewhile(lambda one: one != self.go_ahead, reversed(self.acts))
+        since = takewhile(lambda one: one != self.last_direct_approval, reversed(self.acts))
         return next((one.by for one in since if one.effect != "yes" and one.by), "")
 
     @property
-    def has_had_yes(self) -> bool:
-        return self.last_yes is not None and self.last_yes.commit == self.head
+    def was_head_approved(self) -> bool:
+        return self.last_approval is not None and self.last_approval.commit == self.head
 
     @property
     def is_refused(self) -> bool:
@@ -452,9 +453,9 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def has_reworked(self, objection: Act) -> bool:
         """Whether the objection has sent back another commit of this branch than its head."""
-        noes = (one.at for one in self.acts if one.effect == "no")
-        is_own_no = objection.effect == "no" and objection.at in noes
-        return is_own_no and self.send_backs > 0 and not self.is_refused
+        refusal_times = (one.at for one in self.acts if one.effect == "no")
+        is_own_refusal = objection.effect == "no" and objection.at in refusal_times
+        return is_own_refusal and self.send_backs > 0 and not self.is_refused
 
     def is_stopped(self, automerge: str = "") -> bool:
         """Whether the work was refused, set back or closed since its pull request opened.
@@ -464,54 +465,60 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """
         if self.refused_at is None or self.pull is None or self.pull.state == "merged":
             return False
-        if self.stopped_by and self.is_freed(automerge):
+        if self.stopped_by and self.is_released_by(automerge):
             return False
         shown_at = self.passed.shown_at if self.passed else None
         if shown_at is not None and self.refused_at > shown_at:
             return True
-        if self.go_ahead is not None and self.go_ahead.at > self.refused_at:
+        if self.last_direct_approval is not None and self.last_direct_approval.at > self.refused_at:
             return False
         return self.opened_at is not None and self.refused_at >= self.opened_at
 
-    def is_freed(self, automerge: str) -> bool:
-        """Whether the `automerge` of this person, if any, overrides `asked`.
+    def is_released_by(self, automerge: str) -> bool:
+        """Whether the `automerge` of this person, if any, overrides `why_auto_asks`.
 
         It does not while the only check is one under a yes, which has not looked for findings such
         as a changed protected file.
         """
         is_unjudged = self.check is not None and self.check.under_yes
-        return bool(automerge) and not (self.needs_person or is_unjudged)
+        return bool(automerge) and not (self.why_needs_person or is_unjudged)
 
-    def needs_yes(self, automerge: str) -> bool:
+    def needs_approval(self, automerge: str) -> bool:
         """Whether `auto` asks because of the branch's past."""
-        return bool(self.needs_person or self.asked) and not self.is_freed(automerge)
+        return bool(self.why_needs_person or self.why_auto_asks) and not self.is_released_by(
+            automerge
+        )
 
     @property
     def needs_approver(self) -> bool:
         """Whether the work was stopped, so that an approving review is not enough to merge it."""
-        if self.go_ahead and self.refused_at and self.go_ahead.at > self.refused_at:
+        if (
+            self.last_direct_approval
+            and self.refused_at
+            and self.last_direct_approval.at > self.refused_at
+        ):
             return False
         return self.is_stopped() or bool(self.stopped_by)
 
     @property
     def approved_by(self) -> str:
         """The person whose yes stands for this change, or ''."""
-        yes = self.yes
-        if yes is None or yes.commit != self.head:
+        approval = self.approval
+        if approval is None or approval.commit != self.head:
             return ""
-        return yes.by
+        return approval.by
 
-    def has_yes_since(self, moment: datetime) -> bool:
-        return self.yes is not None and self.yes.at > moment
+    def has_approval_since(self, moment: datetime) -> bool:
+        return self.approval is not None and self.approval.at > moment
 
-    def is_stopped_by(self, key: str) -> bool:
+    def is_stopped_by_move_of(self, key: str) -> bool:
         """Whether a move of this item is about the work that could be merged."""
-        return self.has_work and key in (self.claims or self.keys)
+        return self.has_work and key in (self.claimed_states or self.keys)
 
     @property
     def conversations(self) -> set[str]:
         """The conversations in which a turn may change or claim the work."""
-        return {self.source.conversation, *(f"{TRACKER}:{key}" for key in self.keys)}
+        return {self.last_turn.conversation, *(f"{TRACKER}:{key}" for key in self.keys)}
 
     @property
     def needs_claim(self) -> bool:
@@ -519,7 +526,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
         Outside the tracker, each answer offers its work to a person.
         """
-        item = self.source.origin.work_item
+        item = self.last_turn.origin.work_item
         return item is not None and item.backend == TRACKER
 
     @property
@@ -533,19 +540,19 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.has_work or bool(self.work.unpushed)
 
     @property
-    def is_unattended(self) -> bool:
+    def has_no_open_item(self) -> bool:
         """Whether no item stays open for this work."""
-        return self.is_aside or not self.items
+        return self.is_by_non_assignee or not self.items
 
     @property
     def is_unmerged(self) -> bool:
         """Whether passed work would be forgotten if its task ended now."""
-        return bool(self.unmerged) and self.is_unattended and self.has_work
+        return bool(self.unmerged_commit) and self.has_no_open_item and self.has_work
 
     @property
-    def is_offered(self) -> bool:
+    def is_proposed(self) -> bool:
         """Whether the work is put forward for a merge: an item is claimed, or none need be."""
-        return bool(self.claims) or not self.needs_claim
+        return bool(self.claimed_states) or not self.needs_claim
 
     @property
     def is_shown(self) -> bool:
@@ -554,7 +561,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def open_review(self) -> AgentReview | None:
-        return None if self.opinion is None or self.opinion.verdict else self.opinion
+        return None if self.agent_review is None or self.agent_review.verdict else self.agent_review
 
     @property
     def is_mergeable(self) -> bool:
@@ -562,21 +569,21 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         if self.pull is not None and self.pull.merge == "off":
             return False
         is_left_to_turn = self.state == "approved" and self.in_turn  # which may have been stopped
-        return (self.state in MERGEABLE or is_left_to_turn) and self.work.verdict == "passed"
+        return (self.state in MERGEABLE_STATES or is_left_to_turn) and self.work.verdict == "passed"
 
     @property
-    def is_set_aside(self) -> bool:
+    def is_restorable(self) -> bool:
         """Whether an item's passed work has left the way to its merge.
 
         The item was closed or reassigned, or the work was sent back."""
         has_passed = self.work.verdict == "passed" and self.has_work
-        return self.state in ("withdrawn", "pushed") and has_passed and not self.is_unattended
+        return self.state in ("withdrawn", "pushed") and has_passed and not self.has_no_open_item
 
     @property
     def is_open(self) -> bool:
         """Whether the background task that moves landings on (the lander) has to look at it."""
         is_idle = self.state in ("pushed", "passed") and not (self.items or self.undo)
-        return bool(self.effects) or self.has_pull or not (is_idle or self.state in ENDED)
+        return bool(self.effects) or self.has_pull or not (is_idle or self.state in ENDED_STATES)
 
     @property
     def has_pull(self) -> bool:
@@ -599,7 +606,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.state == "approved"
 
     @property
-    def account(self) -> str:
+    def summary(self) -> str:
         """The agent's words, for the person who decides about the whole change."""
         if self.description in ("", self.answer):
             return self.answer

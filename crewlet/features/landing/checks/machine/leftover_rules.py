@@ -10,15 +10,18 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.transitions import offered, requiring_approval
+from crewlet.features.landing.checks.machine.transitions import (
+    requiring_approval,
+    with_lasting_request,
+)
 
 
-def with_pass(landing: Landing) -> Landing:
+def with_unmerged_commit(landing: Landing) -> Landing:
     """Note the passed head as unmerged, unless an open item already tracks it."""
-    return replace(landing, unmerged=landing.head if landing.is_unattended else "")
+    return replace(landing, unmerged_commit=landing.head if landing.has_no_open_item else "")
 
 
-def is_at_rest(landing: Landing) -> bool:
+def needs_further_turn(landing: Landing) -> bool:
     """Whether only a further turn would offer or merge the work."""
     if landing.has_pull or landing.effects:
         return False
@@ -27,29 +30,35 @@ def is_at_rest(landing: Landing) -> bool:
     return landing.state != "waiting" and landing.hold is None
 
 
-def is_help(landing: Landing) -> bool:
+def is_delegated_work(landing: Landing) -> bool:
     """Whether the agent did this work at a colleague's request, for the colleague's item.
 
     It cannot claim that item, so the work would never be offered in the usual way.
     """
-    origin = landing.source.origin
+    origin = landing.last_turn.origin
     was_asked = bool(origin.chain) and not origin.conversation_identity
     return was_asked and landing.needs_claim and landing.has_work and not landing.items
 
 
-def as_help(landing: Landing, *, has_guest: bool) -> Landing:
+def as_delegated_work(landing: Landing, *, has_outsider_text: bool) -> Landing:
     """Detach work for a colleague from the colleague's item, and note that item in `helps`.
 
     The work can then be offered to a person without a claim, and be sent back even after the item
-    is closed. `has_guest` says that an outsider has written on the item. Later turns no longer get
-    the item's limit on tools, so they are then marked as not trusted.
+    is closed. `has_outsider_text` says that an outsider has written on the item. Later turns no
+    longer get the item's limit on tools, so they are then marked as not trusted.
     """
-    source = landing.source
-    assert source.origin.work_item is not None
-    key = source.origin.work_item.id
-    origin = replace(source.origin, work_item=None)
-    source = replace(source, origin=origin, is_trusted=source.is_trusted and not has_guest)
-    return replace(requiring_approval(landing, sentences.asked_for(key)), source=source, helps=key)
+    last_turn = landing.last_turn
+    assert last_turn.origin.work_item is not None
+    key = last_turn.origin.work_item.id
+    origin = replace(last_turn.origin, work_item=None)
+    last_turn = replace(
+        last_turn, origin=origin, is_trusted=last_turn.is_trusted and not has_outsider_text
+    )
+    return replace(
+        requiring_approval(landing, sentences.asked_for(key)),
+        last_turn=last_turn,
+        delegated_from=key,
+    )
 
 
 def stranded(landing: Landing, input: inputs.Stranded) -> Landing:
@@ -60,17 +69,21 @@ def stranded(landing: Landing, input: inputs.Stranded) -> Landing:
         or landing.check.verdict != "passed"
     ):
         raise inputs.Stale(f"the work is {landing.state}")
-    found = landing.check
-    if is_help(landing):
-        landing = as_help(landing, has_guest=input.has_guest)
-    landing = replace(landing, source=replace(landing.source, given_up=input.channels))
-    why = sentences.STRANDED if input.channels else landing.needs_person or landing.asked
-    return offered(with_pass(landing), found.held_by(why))
+    check_result = landing.check
+    if is_delegated_work(landing):
+        landing = as_delegated_work(landing, has_outsider_text=input.has_outsider_text)
+    landing = replace(
+        landing, last_turn=replace(landing.last_turn, abandoned_questions=input.channels)
+    )
+    why = (
+        sentences.STRANDED if input.channels else landing.why_needs_person or landing.why_auto_asks
+    )
+    return with_lasting_request(with_unmerged_commit(landing), check_result.with_obstacle(why))
 
 
 def left_over(landing: Landing, input: inputs.LeftOver) -> Landing:
-    return replace(landing, left_at=landing.left_at or input.at)
+    return replace(landing, left_over_at=landing.left_over_at or input.at)
 
 
 def cleared(landing: Landing, input: inputs.Cleared) -> Landing:
-    return replace(landing, unmerged="", left_at=None)
+    return replace(landing, unmerged_commit="", left_over_at=None)

@@ -10,23 +10,32 @@ from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import Objections
 
-_TEXTS = ("", "comment", "title", "body", "labels", "undo")
+_OBJECTING_FIELDS = ("", "comment", "title", "body", "labels", "undo")
 """A change of any other field of the work's own item ends an earlier yes, but no later review."""
 
 
-def standing(landing: Landing, consent: Consent) -> list[Act]:
+def standing_objections(landing: Landing, consent: Consent) -> list[Act]:
     """Return the acts that keep any approving review from being the yes.
 
     One stops counting once its writer has approved after it, or an approver has said yes to it. Any
     later review ends an agent's `hold` on the item (`brake`).
     """
-    own = (one for one in consent.acts if one.is_own and one.is_objection and one.field in _TEXTS)
-    candidates = [*own, *(one for one in consent.words if not one.is_own and one.effect != "brake")]
-    approvals = [one for one in consent.acts if one.is_approval and one.is_own]
+    own = (
+        one
+        for one in consent.acts
+        if one.is_own and one.is_objection and one.field in _OBJECTING_FIELDS
+    )
+    candidates = [
+        *own,
+        *(one for one in consent.objections if not one.is_own and one.effect != "brake"),
+    ]
+    approvals = [one for one in consent.acts if one.is_approving_review and one.is_own]
     return [
         one
         for one in (
-            consent.beyond(landing.go_ahead, candidates) if landing.go_ahead else candidates
+            consent.not_covered_by(landing.last_direct_approval, candidates)
+            if landing.last_direct_approval
+            else candidates
         )
         if all(is_later(one, approval) for approval in approvals if approval.by == one.by)
     ]
@@ -34,12 +43,12 @@ def standing(landing: Landing, consent: Consent) -> list[Act]:
 
 def objections(landing: Landing, consent: Consent) -> Objections:
     """Return who objects, and whose approving review would therefore be needed."""
-    counting = standing(landing, consent)
+    counting = standing_objections(landing, consent)
     reviewers = {one.by for one in counting}
     # The item has no copy of a comment if its writer is unknown, and their review would be no yes.
     is_unknown = any(one.thread and not one.position for one in counting)
     stopped_by = {landing.stopped_by} - {""}
-    reviews = {one.review for one in consent.acts if one.is_approval}
+    reviews = {one.review for one in consent.acts if one.is_approving_review}
     elsewhere = {one.by for one in counting if one.review not in reviews}
     return Objections(
         by=tuple(sorted(reviewers | stopped_by)),

@@ -24,8 +24,8 @@ class PullRequest(Struct, frozen=True, kw_only=True):
     - `head` is its latest commit, and `base` is the name of the branch that it goes into.
     - `merge` is the commit that its merge has made.
     - `mergeability` is GitHub's `mergeable_state`, such as `blocked`.
-    - `shown` is the commit whose files the pull request's web page shows. It is set only on a forge
-      where that can differ from `head`.
+    - `displayed_commit` is the commit whose files the pull request's web page shows. It is set only
+      on a forge where that can differ from `head`.
     """
 
     number: int
@@ -40,10 +40,10 @@ class PullRequest(Struct, frozen=True, kw_only=True):
     merge: str = ""
     merged_by: str = ""
     mergeability: str = ""
-    shown: str = ""
+    displayed_commit: str = ""
 
     def shows(self, commit: str) -> bool:
-        return self.shown in ("", commit)
+        return self.displayed_commit in ("", commit)
 
 
 class Job(Struct, frozen=True, kw_only=True):
@@ -65,8 +65,8 @@ class Review(Struct, frozen=True, kw_only=True):
     """A user's latest review: an approval of `commit`, or else a request for changes.
 
     - `by` is the user's login on the forge.
-    - `is_agents` is true if that login is an agent's.
-    - `may_say_yes` is false if an approval by this user could not be the yes to merge.
+    - `is_by_agent` is true if that login is an agent's.
+    - `may_approve_merge` is false if an approval by this user could not be the yes to merge.
     - `is_disabled` is true if the user is a person who was disabled in crewlet.
     """
 
@@ -74,25 +74,25 @@ class Review(Struct, frozen=True, kw_only=True):
     commit: str
     approves: bool
     text: str = ""
-    is_agents: bool = False
+    is_by_agent: bool = False
     id: int = 0
     at: datetime = datetime.fromtimestamp(0, UTC)
     person: str = ""
     """The name that the item has for the login `by`."""
-    may_say_yes: bool = True
+    may_approve_merge: bool = True
     is_disabled: bool = False
     is_stale: bool = False
     """Gitea has seen the change differ from the reviewed one."""
 
 
-class Veto(Struct, frozen=True, omit_defaults=True):
+class ChangeRequest(Struct, frozen=True, omit_defaults=True):
     """A person's request for changes. Their approving review ends it.
 
-    With `may_say_yes`, that review can also be the yes to merge.
+    With `may_approve_merge`, that review can also be the yes to merge.
     """
 
     by: str
-    may_say_yes: bool = True
+    may_approve_merge: bool = field(default=True, name="may_say_yes")
     is_disabled: bool = False
 
 
@@ -166,7 +166,7 @@ class Comparison(Struct, frozen=True, kw_only=True):
     - `conflicts` is true if the two cannot be merged without a conflict.
     - `has_ci_files` is true if the base has files that configure CI.
     - `has_foreign` is true if one of the branch's commits is not an agent's.
-    - `doubt` says why the branch's commits need a person, or is empty.
+    - `why_needs_person` says why the branch's commits need a person, or is empty.
     """
 
     head: str = ""
@@ -174,7 +174,7 @@ class Comparison(Struct, frozen=True, kw_only=True):
     conflicts: bool = False
     has_ci_files: bool = False
     has_foreign: bool = False
-    doubt: str = ""
+    why_needs_person: str = field(default="", name="doubt")
 
 
 class QueueEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -197,7 +197,7 @@ class QueueEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Setback(Struct, frozen=True):
     """Why a pull request has left the node's queue.
 
-    `signs` is a digest of its reviews, its CI results and its yes. It may queue again when that
+    `digest` is a digest of its reviews, its CI results and its yes. It may queue again when that
     digest changes. If `kind` is `blocked`, it may also queue again when the forge allows its merge.
 
     While it is out of the queue, the node may still ask the forge to merge it, unless `kind` is
@@ -206,7 +206,7 @@ class Setback(Struct, frozen=True):
 
     kind: SetbackKind
     why: str
-    signs: str
+    digest: str = field(name="signs")
 
 
 class SentBotReviews(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -284,21 +284,21 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The forge has refused to count stale approvals. It shows that setting only to admins."""
     needs_review: str = ""
     """Why only a review on the forge can let it merge, or ''."""
-    needs_yes: bool = False
+    needs_approval: bool = field(default=False, name="needs_yes")
     """Whether the node will ask a person. This is known while CI still runs."""
-    vetoes: tuple[Veto, ...] = ()
+    change_requests: tuple[ChangeRequest, ...] = field(default=(), name="vetoes")
     objections: Objections = Objections()
-    """This and `vetoes` are as of the last read. Only advice to people uses them."""
+    """This and `change_requests` are as of the last read. Only advice to people uses them."""
     is_rebased: bool = False
     """The forge merges by a rebase, so a merge commit cannot resolve a conflict."""
-    heard: SentBotReviews = SentBotReviews()
+    sent_bot_reviews: SentBotReviews = field(default=SentBotReviews(), name="heard")
 
     has_ci: bool = False
     rounds: int = 0
     """How often CI or a review has sent it back to the agent since a person last wrote."""
     conflicts: int = 0
     """How often a conflict or a failed check has sent it back since a person last wrote."""
-    spoken: int = 0
+    last_comment_position: int = field(default=0, name="spoken")
     """The tracker's position of the last comment of a person on its items."""
     used_reviews: tuple[int, ...] = ()
     """The ids of the approving reviews that were judged. Each can be a yes only once."""

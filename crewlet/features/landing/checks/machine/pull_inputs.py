@@ -37,32 +37,32 @@ class Opening(Input, frozen=True):
 class Opened(Input, frozen=True):
     """The node has opened or found the pull request."""
 
-    found: PullRequest
+    pull_request: PullRequest
 
 
 class Reopened(Input, frozen=True):
     """The item of a closed pull request is open again.
 
-    With `has_news`, the item has something that the agent must read first.
+    With `has_unread_updates`, the item has something that the agent must read first.
     """
 
-    found: PullRequest
-    has_news: bool = False
+    pull_request: PullRequest
+    has_unread_updates: bool = False
 
 
-class Titled(Input, frozen=True):
+class TitleChanged(Input, frozen=True):
     """The node has changed the title."""
 
     title: str
 
 
-class Requested(Input, frozen=True):
+class ReviewRequested(Input, frozen=True):
     """The node has requested a review, or needs none any more."""
 
     request: ReviewRequest | None
 
 
-class Left(Input, frozen=True):
+class PullDetached(Input, frozen=True):
     """The seat no longer has this forge, or the work needs no pull request any more."""
 
 
@@ -78,14 +78,15 @@ class Ended(Input, frozen=True):
 
     - `by_node` is set if the node has merged it: it is the read that allowed the merge.
     - `work` is what was merged, if that differs from the landing's work.
-    - `late` is a commit that was pushed too late for the merge, and `note` says so to people.
+    - `late_commit` is a commit that was pushed too late for the merge, and `note` says so to
+      people.
     """
 
-    found: PullRequest
+    pull_request: PullRequest
     by_node: PullSnapshot | None = None
     at: datetime | None = None
     work: Work | None = None
-    late: str = ""
+    late_commit: str = ""
     note: str = ""
 
 
@@ -96,13 +97,13 @@ class PullSnapshot(Input, frozen=True, kw_only=True):
     - `logs` has the ends of the logs of the failed `jobs`.
     - `reviews` are the reviews that count.
     - `is_checked`: the node's own check has passed on this `base`.
-    - `doubt` says why `auto` must ask a person, or is empty.
+    - `why_needs_person` says why `auto` must ask a person, or is empty.
     - `consent` has all that people did, with the approving reviews so far.
     - `retries` is how often the work may be sent back to the agent.
     """
 
     at: datetime
-    found: PullRequest
+    pull_request: PullRequest
     base: str
     jobs: tuple[Job, ...] = ()
     base_jobs: tuple[Job, ...] = ()
@@ -113,7 +114,7 @@ class PullSnapshot(Input, frozen=True, kw_only=True):
     is_checked: bool = False
     hold: Hold | None = None
     is_paused: bool = False
-    doubt: str = ""
+    why_needs_person: str = ""
     consent: Consent = Consent()
     retries: int = 0
     has_new_settings: bool = False
@@ -147,7 +148,7 @@ class Postponed(Input, frozen=True):
 
     at: datetime
     result: MergeResult
-    seen: PullSnapshot | None = None
+    snapshot: PullSnapshot | None = None
 
 
 class Dequeued(Input, frozen=True):

@@ -15,10 +15,10 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import bots, pull_inputs, queue, sentences
 from crewlet.features.landing.checks.machine.acts import CLOCK_ERROR, Act
-from crewlet.features.landing.checks.machine.approvals import with_reviews
+from crewlet.features.landing.checks.machine.approvals import with_review_approval
 from crewlet.features.landing.checks.machine.inputs import Failed, Input, Passed, Stale
 from crewlet.features.landing.checks.machine.landing import (
-    ENDED,
+    ENDED_STATES,
     NEVER,
     AskForHelp,
     Hold,
@@ -32,21 +32,21 @@ from crewlet.features.landing.checks.machine.reason import (
     AskPerson,
     Facts,
     InstructAgent,
-    outranks,
+    approval_overrides,
     ruling,
 )
 from crewlet.features.landing.checks.machine.retries import MAX_CONFLICTS
-from crewlet.features.landing.checks.machine.snapshot import (
+from crewlet.features.landing.checks.machine.snapshot_rules import (
     head_of,
     pull_of,
     waiting_for_forge,
     waiting_for_person,
     with_head,
-    with_needs,
+    with_missing_approvals,
     with_pull,
 )
 from crewlet.features.landing.checks.machine.transitions import (
-    asking,
+    asking_person,
     carried_over,
     held,
     instructing_agent,
@@ -63,50 +63,55 @@ from crewlet.features.landing.checks.machine.transitions import (
     with_verdict,
     withdrawn,
 )
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 
 FULLY_READ_STATES: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
 """The states in which all of a read of the forge counts, such as CI. In others, only reviews do."""
 
-MAX_EARLIER: Final = 100
+MAX_HISTORY_ENTRIES: Final = 100
 """How many earlier heads, and how many replaced pull requests, a landing remembers."""
 
-SHOWN_WITHIN: Final = timedelta(minutes=5)
+PUSH_DISPLAYED_WITHIN: Final = timedelta(minutes=5)
 """How long a pull request may take to show a push, before a person is asked."""
 
 
 def passed(landing: Landing, input: Passed) -> Landing:
     """Decide what follows a passed check with `workspace.forge`: usually a pull request."""
-    check_result = input.found
+    check_result = input.check_result
     landing = bots.after_answer(landing)
     if landing.has_pull and landing.state != "submitted":
         landing = with_head(landing, queue_entry=None)
-    if not landing.is_offered:
+    if not landing.is_proposed:
         return with_verdict(
-            with_state(landing, "passed"), check_result.held_by(sentences.UNCLAIMED)
+            with_state(landing, "passed"), check_result.with_obstacle(sentences.UNCLAIMED)
         )
-    if input.hold is not None and not outranks(landing, input.hold, on_forge=True):
+    if input.hold is not None and not approval_overrides(landing, input.hold, on_forge=True):
         landing = held(with_check(landing, check_result), input.hold)
         return with_verdict(landing, landing.check or check_result)
     is_shown = pull_of(landing).state == "open"
     is_auto = input.consent.mode(input.merge) == "auto"
-    if is_auto and not (landing.claims or landing.is_claimed or is_shown):
-        ruled = ruling(landing, Facts(merge=input.merge, found=check_result, consent=input.consent))
+    if is_auto and not (landing.claimed_states or landing.is_claimed or is_shown):
+        ruled = ruling(
+            landing, Facts(merge=input.merge, check_result=check_result, consent=input.consent)
+        )
         if isinstance(ruled, InstructAgent):
             landing = instructing_agent(with_check(landing, check_result), ruled)
             return with_verdict(landing, landing.check or check_result)
         if isinstance(ruled, AskPerson):  # it may be an experiment, which colleagues need not see
-            return asking(landing, check_result, ruled)
+            return asking_person(landing, check_result, ruled)
     if landing.state == "waiting" and landing.check is not None and is_shown:
-        return with_verdict(landing, check_result.held_by(landing.check.obstacle))
+        return with_verdict(landing, check_result.with_obstacle(landing.check.obstacle))
     landing = submitted(with_pull(_request_pull(landing), merge=input.merge))
-    is_unmended = head_of(landing).was_returned
+    has_failed_before = head_of(landing).was_returned
     return with_verdict(
-        landing, check_result.held_by("This commit has failed on the forge." if is_unmended else "")
+        landing,
+        check_result.with_obstacle(
+            "This commit has failed on the forge." if has_failed_before else ""
+        ),
     )
 
 
-def described(landing: Landing) -> Landing:
+def with_description(landing: Landing) -> Landing:
     """Keep the agent's answer as the pull request's description, if it has none yet.
 
     The answer with the first claim that passes describes the change. Later ones tell only of
@@ -115,7 +120,9 @@ def described(landing: Landing) -> Landing:
     was_opened = pull_of(landing).state in ("open", "closed")
     if landing.description or was_opened or not (landing.is_claimed and landing.answer.strip()):
         return landing
-    return replace(landing, description=landing.answer, described_in=landing.source.origin.turn_id)
+    return replace(
+        landing, description=landing.answer, described_in=landing.last_turn.origin.turn_id
+    )
 
 
 def _request_pull(landing: Landing) -> Landing:
@@ -127,7 +134,7 @@ def _request_pull(landing: Landing) -> Landing:
         number=pull.number,
         title=pull.title,
         used_reviews=pull.used_reviews,
-        heard=pull.heard,
+        sent_bot_reviews=pull.sent_bot_reviews,
         was_closed=True,
         replaced=pull.replaced,
     )
@@ -139,7 +146,7 @@ def without_pull(landing: Landing) -> Landing:
 
     That yes relied on CI and reviews, for which a direct push to the base would not wait.
     """
-    return replace(landing, pull=None, yes=None if landing.has_pull else landing.yes)
+    return replace(landing, pull=None, approval=None if landing.has_pull else landing.approval)
 
 
 def counted_failure(landing: Landing, input: Failed) -> tuple[Landing, Failed]:
@@ -149,12 +156,12 @@ def counted_failure(landing: Landing, input: Failed) -> tuple[Landing, Failed]:
     MAX_CONFLICTS, or if a person has pushed the commit and the failure is no conflict.
     """
     conflicts = pull_of(landing).conflicts
-    if input.mender != "agent":
+    if input.fixer != "agent":
         return landing, input
     if conflicts >= MAX_CONFLICTS or (
-        head_of(landing).is_foreign and input.found.reason != "conflict"
+        head_of(landing).is_foreign and input.check_result.reason != "conflict"
     ):
-        return landing, replace(input, mender="person")
+        return landing, replace(input, fixer="person")
     return with_pull(landing, conflicts=conflicts + 1), input
 
 
@@ -164,14 +171,14 @@ def counted_failure(landing: Landing, input: Failed) -> tuple[Landing, Failed]:
 def _filed(landing: Landing, input: pull_inputs.Filed) -> Landing:
     """Attach the new item. From now on, the work goes back to the agent in the item's turns."""
     _expect(landing, "submitted")
-    origin = on_item(landing.source.origin, input.item.key)
-    source = replace(landing.source, origin=origin, conversation=origin.conversation_identity)
-    landing = replace(landing, items=(input.item,), source=source)
+    origin = on_item(landing.last_turn.origin, input.item.key)
+    source = replace(landing.last_turn, origin=origin, conversation=origin.conversation_identity)
+    landing = replace(landing, items=(input.item,), last_turn=source)
     if landing.is_claimed or pull_of(landing).merge == "auto":
         return landing
     # Under `ask`, work outside an item gets a pull request without being called finished. If the
     # mode is later changed to `auto`, that work must still wait for a person.
-    return replace(requiring_approval(landing, sentences.OPENED_EARLY), claim=landing.head)
+    return replace(requiring_approval(landing, sentences.OPENED_EARLY), claimed_commit=landing.head)
 
 
 def _opening(landing: Landing, input: pull_inputs.Opening) -> Landing:
@@ -184,9 +191,11 @@ def _opening(landing: Landing, input: pull_inputs.Opening) -> Landing:
 
 
 def _opened(landing: Landing, input: pull_inputs.Opened) -> Landing:
-    if input.found.number != pull_of(landing).number:
+    if input.pull_request.number != pull_of(landing).number:
         landing = _note_replaced(landing)
-    return with_pull(landing, state="open", number=input.found.number, url=input.found.url)
+    return with_pull(
+        landing, state="open", number=input.pull_request.number, url=input.pull_request.url
+    )
 
 
 def _note_replaced(landing: Landing) -> Landing:
@@ -194,7 +203,7 @@ def _note_replaced(landing: Landing) -> Landing:
     pull = pull_of(landing)
     if not pull.number:
         return landing
-    return with_pull(landing, replaced=(*pull.replaced, pull.number)[-MAX_EARLIER:])
+    return with_pull(landing, replaced=(*pull.replaced, pull.number)[-MAX_HISTORY_ENTRIES:])
 
 
 def _reopened(landing: Landing, input: pull_inputs.Reopened) -> Landing:
@@ -204,28 +213,28 @@ def _reopened(landing: Landing, input: pull_inputs.Reopened) -> Landing:
     ended it.
     """
     _expect(landing, "withdrawn")
-    found = input.found
+    found = input.pull_request
     if found.state != "open" or found.head != landing.head or landing.work.verdict != "passed":
         raise Stale("its pull request is not open with the passed commit")
-    is_claimed = pull_of(landing).closed_claim == landing.head and not input.has_news
+    is_claimed = pull_of(landing).closed_claim == landing.head and not input.has_unread_updates
     landing = with_pull(landing, state="open", closed_claim="", review_request=None)
     landing = with_head(landing, since=None, green_since=None, queued_since=None)
     if not is_claimed:
         return with_state(landing, "passed")
-    items = tuple(replace(item, claim="done") for item in landing.items)
-    return submitted(replace(landing, items=items, claim=landing.head))
+    items = tuple(replace(item, claimed_state="done") for item in landing.items)
+    return submitted(replace(landing, items=items, claimed_commit=landing.head))
 
 
-def _titled(landing: Landing, input: pull_inputs.Titled) -> Landing:
+def _title_changed(landing: Landing, input: pull_inputs.TitleChanged) -> Landing:
     return with_pull(landing, title=input.title) if landing.has_pull else landing
 
 
-def _requested(landing: Landing, input: pull_inputs.Requested) -> Landing:
+def _review_requested(landing: Landing, input: pull_inputs.ReviewRequested) -> Landing:
     _expect(landing, *FULLY_READ_STATES)
     return with_pull(landing, review_request=input.request)
 
 
-def _forge_removed(landing: Landing, input: pull_inputs.Left) -> Landing:
+def _forge_removed(landing: Landing, input: pull_inputs.PullDetached) -> Landing:
     """Drop the pull request. Work that was left to it needs a new check."""
     landing = without_pull(landing)
     if landing.state not in ("submitted", "waiting"):
@@ -246,7 +255,7 @@ def _unreachable(landing: Landing, input: pull_inputs.Unreachable) -> Landing:
 # -- following -------------------------------------------------------------------------
 
 
-def is_read(landing: Landing) -> bool:
+def needs_full_read(landing: Landing) -> bool:
     """Whether the node reads the pull request's reviews and CI, and not only if it is open."""
     return landing.pull is not None and (landing.state in FULLY_READ_STATES or landing.is_mergeable)
 
@@ -255,41 +264,41 @@ def _snapshot_read(landing: Landing, input: pull_inputs.PullSnapshot) -> Landing
     """Apply one read of the pull request, with its CI and reviews."""
     _expect_read(landing)
     landing = with_consent(landing, input.consent)
-    if input.found.head == landing.head and not input.found.shows(landing.head):
+    if input.pull_request.head == landing.head and not input.pull_request.shows(landing.head):
         return _wait_until_head_shown(landing, input)
     # Only a claimed item has holds, so a yes to unclaimed work needs a further read.
     if landing.state not in FULLY_READ_STATES or (
-        landing.state == "declined" and not landing.is_offered
+        landing.state == "declined" and not landing.is_proposed
     ):
         return _only_reviews(landing, input)
     return queue.after_reading(landing, input)
 
 
-def _wait_until_head_shown(landing: Landing, seen: pull_inputs.PullSnapshot) -> Landing:
+def _wait_until_head_shown(landing: Landing, snapshot: pull_inputs.PullSnapshot) -> Landing:
     """Wait for the pull request to show its head, and then ask a person to reopen it.
 
     Gitea keeps showing the old commit of a pull request that its API has reopened.
     """
-    since = head_of(landing).since or seen.at
+    since = head_of(landing).since or snapshot.at
     landing = with_pull(with_head(landing, since=since), due="")
-    what = f"the pull request to show {seen.found.head[:7]}"
-    if seen.at - since < SHOWN_WITHIN:
+    what = f"the pull request to show {snapshot.pull_request.head[:7]}"
+    if snapshot.at - since < PUSH_DISPLAYED_WITHIN:
         return waiting_for_forge(landing, what)
     return waiting_for_person(
         with_head(landing, queue_entry=None), f"{what}: close and reopen it on its page"
     )
 
 
-def _only_reviews(landing: Landing, seen: pull_inputs.PullSnapshot) -> Landing:
+def _only_reviews(landing: Landing, snapshot: pull_inputs.PullSnapshot) -> Landing:
     """Apply only the reviews, to passed work that is not yet meant to merge by its pull request.
 
     An approval then moves it on. One for a commit that the landing lacks makes the node fetch that.
     """
-    if seen.found.head == landing.head:
-        landing = with_reviews(landing, seen, (landing.head, *head_of(landing).earlier))
-        return with_pull(with_needs(landing, seen), due="")
-    approved = (one.commit for one in seen.reviews if one.approves and not one.is_agents)
-    return with_pull(landing, due="fetch" if seen.found.head in approved else "")
+    if snapshot.pull_request.head == landing.head:
+        landing = with_review_approval(landing, snapshot, (landing.head, *head_of(landing).earlier))
+        return with_pull(with_missing_approvals(landing, snapshot), due="")
+    approved = (one.commit for one in snapshot.reviews if one.approves and not one.is_by_agent)
+    return with_pull(landing, due="fetch" if snapshot.pull_request.head in approved else "")
 
 
 def _fetched(landing: Landing, input: pull_inputs.Fetched) -> Landing:
@@ -305,7 +314,7 @@ def _fetched(landing: Landing, input: pull_inputs.Fetched) -> Landing:
     new = submitted(with_new_work(landing, input.work))
     if commit == old.update:
         return _updated(landing, new)
-    new = replace(new, needs_person=sentences.FOREIGN, foreign=commit)
+    new = replace(new, why_needs_person=sentences.FOREIGN, foreign_commit=commit)
     return with_head(new, is_foreign=True)
 
 
@@ -317,26 +326,28 @@ def _updated(landing: Landing, new: Landing) -> Landing:
     old = head_of(landing)
     head = Head(
         commit=new.head,
-        earlier=(*old.earlier, landing.head)[-MAX_EARLIER:],
+        earlier=(*old.earlier, landing.head)[-MAX_HISTORY_ENTRIES:],
         is_foreign=old.is_foreign,
         waiver=old.waiver,
         queue_entry=old.queue_entry and replace(old.queue_entry, undecided_since=None),
     )
     if landing.check is not None and landing.check.tested == new.head:
         new = with_check(new, replace(landing.check, head=new.head))
-    opinion = None if landing.open_review else landing.opinion
-    return with_pull(replace(carried_over(landing, new), opinion=opinion), head=head)
+    opinion = None if landing.open_review else landing.agent_review
+    return with_pull(replace(carried_over(landing, new), agent_review=opinion), head=head)
 
 
 def _postponed(landing: Landing, input: pull_inputs.Postponed) -> Landing:
     """Handle a merge that the forge has not carried out at once."""
     _expect(landing, "submitted")
     if input.result.outcome == "rebase":
-        return _not_rebased(landing, can_mend=input.seen is not None and input.seen.retries > 0)
+        return _not_rebased(
+            landing, agent_can_fix=input.snapshot is not None and input.snapshot.retries > 0
+        )
     return queue.after_postponing(landing, input)
 
 
-def _not_rebased(landing: Landing, *, can_mend: bool) -> Landing:
+def _not_rebased(landing: Landing, *, agent_can_fix: bool) -> Landing:
     """Fail work that the forge cannot rebase, and send it to the agent or a person.
 
     The node's own check cannot find this, because it tests a merge and not a rebase.
@@ -345,57 +356,58 @@ def _not_rebased(landing: Landing, *, can_mend: bool) -> Landing:
     conflicts = pull_of(landing).conflicts
     commit = landing.head[:7]
     text = f"The forge merges by a rebase, and {commit} then has a conflict with {landing.base}."
-    found = Finding(
+    found = CheckResult(
         verdict="failed", head=landing.head, text=text, reason="conflict", on_forge=True
     )
     landing = with_effects(
-        with_state(landing, "failed"), *(SetState(key, "doing") for key in landing.claims)
+        with_state(landing, "failed"), *(SetState(key, "doing") for key in landing.claimed_states)
     )
     landing = with_pull(
         with_head(with_verdict(landing, found), was_returned=True), due="", is_rebased=True
     )
     # `was_returned`: the agent has had this commit back before. `is_foreign`: it did not push it.
-    if head.was_returned or head.is_foreign or conflicts >= MAX_CONFLICTS or not can_mend:
-        return with_effects(replace(landing, mender="person"), AskForHelp())
-    return with_effects(
-        with_pull(replace(landing, mender="agent"), conflicts=conflicts + 1), Wake()
-    )
+    if head.was_returned or head.is_foreign or conflicts >= MAX_CONFLICTS or not agent_can_fix:
+        return with_effects(replace(landing, fixer="person"), AskForHelp())
+    return with_effects(with_pull(replace(landing, fixer="agent"), conflicts=conflicts + 1), Wake())
 
 
 def _ended(landing: Landing, input: pull_inputs.Ended) -> Landing:
     """Record that the pull request was closed or merged, by the node or by a person."""
-    found = input.found
+    found = input.pull_request
     if found.state == "closed":
         is_done = (
-            landing.state in ("submitted", "waiting") and "review" not in landing.claims.values()
+            landing.state in ("submitted", "waiting")
+            and "review" not in landing.claimed_states.values()
         )
-        landing = with_pull(landing, state="closed", closed_claim=landing.claim if is_done else "")
+        landing = with_pull(
+            landing, state="closed", closed_claim=landing.claimed_commit if is_done else ""
+        )
         if closed_at := _closed_at(landing, input):
             landing = with_act(landing, Act(effect="stop", by="", at=closed_at))
-        return landing if landing.state in ENDED else withdrawn(landing)
+        return landing if landing.state in ENDED_STATES else withdrawn(landing)
     check = landing.check
-    if input.late and check is not None and not landing.source.verdict:
+    if input.late_commit and check is not None and not landing.last_turn.verdict:
         # The turn's answer may not be on the forge yet, and is not about this merge.
-        landing = replace(landing, source=replace(landing.source, verdict=check.text))
+        landing = replace(landing, last_turn=replace(landing.last_turn, verdict=check.text))
     if check is None or check.head != found.head:
         text = f"Not checked: the node has no verdict on {found.head[:7]}."
         # The merged commit may have had a verdict, which that of the late commit has replaced.
-        if input.late and input.late == landing.head:
+        if input.late_commit and input.late_commit == landing.head:
             text = f"The pull request ended at {found.head[:7]}."
-        check = Finding(verdict="passed", head=found.head, text=text, skipped=True)
+        check = CheckResult(verdict="passed", head=found.head, text=text, skipped=True)
     check = check.merged(found.base, found.merge)
     if found.merged_by and input.by_node is None:
-        check = check.adding(f"The account {found.merged_by} merged it.")
+        check = check.with_sentence(f"The account {found.merged_by} merged it.")
     if input.by_node and head_of(landing).waiver:
-        check = check.adding("A person has waived CI.")
+        check = check.with_sentence("A person has waived CI.")
     landing = replace(
         landing,
         reason=landing.reason if input.by_node or head_of(landing).queued_since else "",
         work=input.work or replace(landing.work, head=found.head),
-        late=input.late,
-        items=tuple(replace(item, claim="done") for item in landing.items),
+        late_commit=input.late_commit,
+        items=tuple(replace(item, claimed_state="done") for item in landing.items),
     )
-    return merged(landing, replace(check.adding(input.note), reason=""), in_turn=False)
+    return merged(landing, replace(check.with_sentence(input.note), reason=""), in_turn=False)
 
 
 def _closed_at(landing: Landing, input: pull_inputs.Ended) -> datetime | None:
@@ -404,13 +416,13 @@ def _closed_at(landing: Landing, input: pull_inputs.Ended) -> datetime | None:
     It is no earlier than any approval so far, including one that the node has not read yet. So none
     of those can merge the work after a reopening.
     """
-    approved_at = landing.yes.at if landing.yes else None
+    approved_at = landing.approval.at if landing.approval else None
     noticed_at = max(input.at - CLOCK_ERROR, landing.opened_at or NEVER) if input.at else None
     return max(filter(None, (landing.refused_at, approved_at, noticed_at)), default=None)
 
 
 def _expect_read(landing: Landing) -> None:
-    if not is_read(landing):
+    if not needs_full_read(landing):
         raise Stale(f"the work is {landing.state}")
 
 
@@ -425,13 +437,13 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     pull_inputs.Opening: _opening,
     pull_inputs.Opened: _opened,
     pull_inputs.Reopened: _reopened,
-    pull_inputs.Titled: _titled,
-    pull_inputs.Requested: _requested,
+    pull_inputs.TitleChanged: _title_changed,
+    pull_inputs.ReviewRequested: _review_requested,
     pull_inputs.PullSnapshot: _snapshot_read,
     pull_inputs.Fetched: _fetched,
     pull_inputs.Postponed: _postponed,
     pull_inputs.Dequeued: queue.after_dequeuing,
     pull_inputs.Ended: _ended,
     pull_inputs.Unreachable: _unreachable,
-    pull_inputs.Left: _forge_removed,
+    pull_inputs.PullDetached: _forge_removed,
 }

@@ -3,7 +3,7 @@
 Each merge moves the base, and so outdates the checks of all other pull requests. If all were
 checked again after each merge, ten would need 45 further checks. So they go one at a time:
 
-1. A pull request gets a `QueueEntry` when snapshot.py finds that only its merge is missing.
+1. A pull request gets a `QueueEntry` when snapshot_rules.py finds that only its merge is missing.
 2. It waits until no other landing has an earlier entry.
 3. As the first, it is checked on the current base, unless its last check was on that commit.
 4. The pull watcher asks the forge to merge it. If the forge demands an up-to-date branch, the pull
@@ -29,12 +29,12 @@ from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.common.wording import argument
-from crewlet.features.landing.checks.machine import snapshot
+from crewlet.features.landing.checks.machine import snapshot_rules
 from crewlet.features.landing.checks.machine.landing import Comment, Landing
 from crewlet.features.landing.checks.machine.pull import QueueEntry, Setback, SetbackKind
 from crewlet.features.landing.checks.machine.pull_inputs import Dequeued, Postponed, PullSnapshot
 from crewlet.features.landing.checks.machine.reason import Merge, ruling
-from crewlet.features.landing.checks.machine.snapshot import (
+from crewlet.features.landing.checks.machine.snapshot_rules import (
     head_of,
     pull_of,
     waiting_for_forge,
@@ -82,21 +82,21 @@ def _rank(landing: Landing, now: datetime) -> tuple[datetime, datetime, str]:
     return first_since or _LAST, entry.since, landing.id
 
 
-def after_reading(landing: Landing, seen: PullSnapshot) -> Landing:
+def after_reading(landing: Landing, snapshot: PullSnapshot) -> Landing:
     """Apply one read of the forge. A merge stays due only if the landing is first, and checked."""
-    if seen.left_queue:
-        why = f"a person: {seen.left_queue}"
-        landing = _set_back(with_head(landing, queued_since=None), "stopped", why, seen)
-    new = snapshot.after_reading(landing, seen)
+    if snapshot.left_queue:
+        why = f"a person: {snapshot.left_queue}"
+        landing = _set_back(with_head(landing, queued_since=None), "stopped", why, snapshot)
+    new = snapshot_rules.after_reading(landing, snapshot)
     if pull_of(new).due != "merge":
-        return _not_ready(new, seen)
+        return _not_ready(new, snapshot)
     setback = head_of(new).setback
-    if setback is not None and _still_stands(setback, new, seen):
-        return _kept_out(new, setback, seen)
-    return _enqueued(with_head(new, setback=None), seen)
+    if setback is not None and _still_stands(setback, new, snapshot):
+        return _kept_out(new, setback, snapshot)
+    return _enqueued(with_head(new, setback=None), snapshot)
 
 
-def _not_ready(landing: Landing, seen: PullSnapshot) -> Landing:
+def _not_ready(landing: Landing, snapshot: PullSnapshot) -> Landing:
     """Leave the queue, because the work needs more than its merge.
 
     The first keeps its entry while it goes on without a person, as when CI tests its update.
@@ -105,46 +105,53 @@ def _not_ready(landing: Landing, seen: PullSnapshot) -> Landing:
     pull = pull_of(landing)
     if pull.due == "fetch":  # the read after the fetch decides about the entry
         return landing
-    is_first = bool(head.queue_entry and head.queue_entry.first_since) and not seen.waits_in_queue
-    has_failed = any(job.state == "red" for job in seen.jobs)
+    is_first = (
+        bool(head.queue_entry and head.queue_entry.first_since) and not snapshot.waits_in_queue
+    )
+    has_failed = any(job.state == "red" for job in snapshot.jobs)
     if head.queue_entry and is_first and landing.is_under_way and not has_failed:
-        return with_head(landing, queue_entry=_renewed(head.queue_entry, seen.at))
-    if (is_first or pull.lacks_approval) and seen.found.mergeability == "blocked":
+        return with_head(landing, queue_entry=_renewed(head.queue_entry, snapshot.at))
+    if (is_first or pull.lacks_approval) and snapshot.pull_request.mergeability == "blocked":
         # Once the base moves, GitHub says only that the branch is behind. Without a setback, the
         # node would then check and update a pull request that is still blocked.
-        setback = Setback("blocked", snapshot.blocked_by(seen), _digest(landing, seen))
+        setback = Setback(
+            "blocked", snapshot_rules.blocked_by(snapshot), _digest(landing, snapshot)
+        )
         landing = with_head(landing, setback=setback)
     return with_head(landing, queue_entry=None)
 
 
-def _enqueued(landing: Landing, seen: PullSnapshot) -> Landing:
+def _enqueued(landing: Landing, snapshot: PullSnapshot) -> Landing:
     """Join the queue, or renew the entry. One that waits forgets its tries as the first."""
     entry = _renewed(
-        head_of(landing).queue_entry or QueueEntry(since=seen.at, until=seen.at), seen.at
+        head_of(landing).queue_entry or QueueEntry(since=snapshot.at, until=snapshot.at),
+        snapshot.at,
     )
-    if seen.waits_in_queue:
+    if snapshot.waits_in_queue:
         landing = with_head(landing, queue_entry=QueueEntry(since=entry.since, until=entry.until))
         return waiting_for_forge(
             _without_due_merge(landing), f"its turn in the queue for {landing.base}"
         )
-    return _at_front(landing, replace(entry, first_since=entry.first_since or seen.at), seen)
+    return _at_front(
+        landing, replace(entry, first_since=entry.first_since or snapshot.at), snapshot
+    )
 
 
-def _at_front(landing: Landing, entry: QueueEntry, seen: PullSnapshot) -> Landing:
+def _at_front(landing: Landing, entry: QueueEntry, snapshot: PullSnapshot) -> Landing:
     """Leave the merge due if the check holds for the current base. Otherwise a check is due."""
-    if seen.found.mergeability == "unknown":
+    if snapshot.pull_request.mergeability == "unknown":
         return _wait_for_mergeability(
-            _without_due_merge(with_head(landing, queue_entry=entry)), seen.at, seen
+            _without_due_merge(with_head(landing, queue_entry=entry)), snapshot.at, snapshot
         )
-    if seen.base not in entry.tried:
+    if snapshot.base not in entry.tried:
         if len(entry.tried) >= MAX_TRIES:
             why = f"a person: {landing.base} moved during each of {MAX_TRIES} tries"
-            return _set_back(_without_due_merge(landing), "stopped", why, seen)
-        entry = replace(entry, tried=(*entry.tried, seen.base), undecided_since=None)
-    if seen.is_checked:
+            return _set_back(_without_due_merge(landing), "stopped", why, snapshot)
+        entry = replace(entry, tried=(*entry.tried, snapshot.base), undecided_since=None)
+    if snapshot.is_checked:
         return with_head(landing, queue_entry=entry)
     usual = timedelta(seconds=landing.check.seconds if landing.check else 0)
-    until = seen.at + SLOW_CHECK_FACTOR * usual + SLOW_CHECK_GRACE
+    until = snapshot.at + SLOW_CHECK_FACTOR * usual + SLOW_CHECK_GRACE
     landing = with_pull(
         with_head(_without_due_merge(landing), queue_entry=replace(entry, until=until)), due="check"
     )
@@ -174,28 +181,28 @@ def after_postponing(landing: Landing, input: Postponed) -> Landing:
             return waiting_for_forge(
                 with_head(landing, queue_entry=None, setback=None), "the merge queue"
             )
-        case "unapproved" if input.seen and _has_stale_approval(landing, input.seen):
+        case "unapproved" if input.snapshot and _has_stale_approval(landing, input.snapshot):
             landing = with_pull(
                 _without_due_merge(with_head(landing, queue_entry=None)), ignores_stale=True
             )
             return waiting_for_forge(landing, "its pull request")
         case "unapproved" | "refused":
             why = f"the forge to allow its merge: {result.reason}"
-            return _set_back(landing, "refused", why, input.seen)
+            return _set_back(landing, "refused", why, input.snapshot)
         case "behind" if tested != landing.head:
             if head_of(landing).queue_entry is None:  # the cause of its setback is gone
                 return with_head(landing, setback=None)
             return with_pull(with_head(landing, update=tested), due="update")
         case _:
-            return _wait_for_mergeability(landing, input.at, input.seen, result.reason)
+            return _wait_for_mergeability(landing, input.at, input.snapshot, result.reason)
 
 
-def _has_stale_approval(landing: Landing, seen: PullSnapshot) -> bool:
-    return any(one.is_stale and pull_of(landing).may_count(one) for one in seen.reviews)
+def _has_stale_approval(landing: Landing, snapshot: PullSnapshot) -> bool:
+    return any(one.is_stale and pull_of(landing).may_count(one) for one in snapshot.reviews)
 
 
 def _wait_for_mergeability(
-    landing: Landing, now: datetime, seen: PullSnapshot | None, forge_message: str = ""
+    landing: Landing, now: datetime, snapshot: PullSnapshot | None, forge_message: str = ""
 ) -> Landing:
     """Wait while the forge cannot tell whether it can merge. After UNDECIDED_FOR, set it back."""
     if (entry := head_of(landing).queue_entry) is None:
@@ -204,7 +211,7 @@ def _wait_for_mergeability(
     if now - since >= UNDECIDED_FOR:
         why = "the forge, which cannot tell whether it can merge"
         return _set_back(
-            landing, "blocked", f"{why}: {forge_message}" if forge_message else why, seen
+            landing, "blocked", f"{why}: {forge_message}" if forge_message else why, snapshot
         )
     landing = with_head(landing, queue_entry=replace(entry, undecided_since=since))
     return waiting_for_forge(landing, "the forge to test its merge")
@@ -213,16 +220,18 @@ def _wait_for_mergeability(
 # -- the forge's own merge queue -------------------------------------------------------
 
 
-def must_leave(landing: Landing, seen: PullSnapshot | None = None) -> bool:
+def must_leave(landing: Landing, snapshot: PullSnapshot | None = None) -> bool:
     """Whether to take the pull request out of the forge's queue, because it may no longer merge."""
     if head_of(landing).queued_since is None:
         return False
     if landing.state != "submitted" or landing.check is None:
         return True
-    if seen is None:
+    if snapshot is None:
         return False
-    has_veto = any(not one.approves and not one.is_agents for one in seen.reviews)
-    return has_veto or not isinstance(ruling(landing, snapshot.facts_of(landing, seen)), Merge)
+    has_change_request = any(not one.approves and not one.is_by_agent for one in snapshot.reviews)
+    return has_change_request or not isinstance(
+        ruling(landing, snapshot_rules.facts_of(landing, snapshot)), Merge
+    )
 
 
 def after_dequeuing(landing: Landing, input: Dequeued) -> Landing:
@@ -249,9 +258,11 @@ def still_in_queue(landing: Landing) -> str:
 # -- setbacks --------------------------------------------------------------------------
 
 
-def _set_back(landing: Landing, kind: SetbackKind, why: str, seen: PullSnapshot | None) -> Landing:
+def _set_back(
+    landing: Landing, kind: SetbackKind, why: str, snapshot: PullSnapshot | None
+) -> Landing:
     """Leave the queue, and note the facts whose change allows another try."""
-    setback = Setback(kind, why, _digest(landing, seen) if seen else "")
+    setback = Setback(kind, why, _digest(landing, snapshot) if snapshot else "")
     return _waiting_for_retry(with_head(landing, queue_entry=None, setback=setback), setback)
 
 
@@ -260,26 +271,34 @@ def _waiting_for_retry(landing: Landing, setback: Setback) -> Landing:
     return waiting_for_person(landing, f"{setback.why} ({again})")
 
 
-def _kept_out(landing: Landing, setback: Setback, seen: PullSnapshot) -> Landing:
+def _kept_out(landing: Landing, setback: Setback, snapshot: PullSnapshot) -> Landing:
     """Keep a landing with a setback out of the queue.
 
     Its merge stays due if it is checked, no other waits, and it is not `stopped`: to ask the forge
     again then costs nothing.
     """
-    may_ask = setback.kind != "stopped" and seen.is_checked and not seen.waits_in_queue
+    may_ask = setback.kind != "stopped" and snapshot.is_checked and not snapshot.waits_in_queue
     return _waiting_for_retry(landing if may_ask else _without_due_merge(landing), setback)
 
 
-def _still_stands(setback: Setback, landing: Landing, seen: PullSnapshot) -> bool:
+def _still_stands(setback: Setback, landing: Landing, snapshot: PullSnapshot) -> bool:
     """Whether nothing has changed that could make another try succeed."""
-    if setback.kind == "blocked" and seen.found.mergeability in ("clean", "unstable"):
+    if setback.kind == "blocked" and snapshot.pull_request.mergeability in ("clean", "unstable"):
         return False
-    return setback.signs == _digest(landing, seen)
+    return setback.digest == _digest(landing, snapshot)
 
 
-def _digest(landing: Landing, seen: PullSnapshot) -> str:
+def _digest(landing: Landing, snapshot: PullSnapshot) -> str:
     """Return a digest of the reviews, the results of CI and the yes."""
-    reviews = sorted((one.by, one.id, one.approves) for one in seen.reviews)
-    jobs = sorted((one.name, one.state, one.url) for one in seen.jobs)
-    yes = landing.yes.at.timestamp() if landing.yes and landing.yes.review is None else 0
-    return digest_of(ascii((reviews, seen.approvals, seen.required_approvals, jobs, yes)).encode())
+    reviews = sorted((one.by, one.id, one.approves) for one in snapshot.reviews)
+    jobs = sorted((one.name, one.state, one.url) for one in snapshot.jobs)
+    approved_at = (
+        landing.approval.at.timestamp()
+        if landing.approval and landing.approval.review is None
+        else 0
+    )
+    return digest_of(
+        ascii(
+            (reviews, snapshot.approvals, snapshot.required_approvals, jobs, approved_at)
+        ).encode()
+    )

@@ -16,24 +16,26 @@ from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.landing import NEVER, PAUSED, Hold, Landing
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 
 
 class Facts(Struct, frozen=True, kw_only=True):
     """What the node has just read, besides the landing.
 
-    - `merge` is the seat's `workspace.merge`, and `found` the check's verdict on the current base.
+    - `merge` is the seat's `workspace.merge`, and `check_result` the check's verdict on the current
+      base.
     - `hold` is what the work must wait for, such as an open question.
-    - `doubt` is a reason to ask a person that the check itself has not found, or is empty.
+    - `why_needs_person` is a reason to ask a person that the check itself has not found, or is
+      empty.
     - `consent` has people's objections and `automerge`.
     - `on_forge`: the work is merged through a pull request.
     """
 
     merge: str
-    found: Finding
+    check_result: CheckResult
     hold: Hold | None = None
     is_paused: bool = False
-    doubt: str = ""
+    why_needs_person: str = ""
     consent: Consent = Consent()
     on_forge: bool = False
 
@@ -63,12 +65,12 @@ class DoNotMerge(Struct, frozen=True):
 
 
 class InstructAgent(Struct, frozen=True):
-    """Wake the agent with the instructions `words`. It has then been told all up to the time `at`.
+    """Wake the agent with `instructions`. These are all that people gave up to the time `at`.
 
     `automerge` merges only work that the agent has called finished after it has read them.
     """
 
-    words: tuple[Act, ...]
+    instructions: tuple[Act, ...]
     at: datetime
 
 
@@ -77,24 +79,26 @@ type Ruling = Merge | AskPerson | Hold | DoNotMerge | InstructAgent
 
 def ruling(landing: Landing, facts: Facts) -> Ruling:
     """Return what to do with the work. The first case that applies decides."""
-    found = facts.found
-    if found.verdict != "passed" or found.head != landing.head:
+    check_result = facts.check_result
+    if check_result.verdict != "passed" or check_result.head != landing.head:
         return Hold("check", "its check")
     if facts.merge == "off":
         return DoNotMerge()
-    if not (landing.is_offered or landing.approved_by):
+    if not (landing.is_proposed or landing.approved_by):
         return DoNotMerge(sentences.UNCLAIMED)
     # A running turn has moved its item back. Only a later yes overrides that, and not a review.
-    is_review = landing.yes is not None and landing.yes.review is not None
-    if any(is_review or not landing.has_yes_since(move.at) for move in landing.moves):
+    is_review = landing.approval is not None and landing.approval.review is not None
+    if any(is_review or not landing.has_approval_since(move.at) for move in landing.moves):
         return Hold("check", f"the answer of {landing.seat}, which has moved its item back")
-    if facts.hold is not None and not outranks(landing, facts.hold, on_forge=facts.on_forge):
+    if facts.hold is not None and not approval_overrides(
+        landing, facts.hold, on_forge=facts.on_forge
+    ):
         return facts.hold
     if landing.approved_by:
         return Merge(sentences.said_yes(landing))
-    if why := _doubt(landing, facts):
+    if why := _why_needs_person(landing, facts):
         return AskPerson(f"{_why_asked_again(landing, facts)} {why}".strip())
-    if missing := _pending_instructions(landing, facts) or _need_for_a_yes(landing, facts):
+    if missing := _pending_instructions(landing, facts) or _ask_unless_auto(landing, facts):
         return missing
     if facts.is_paused:
         return Hold(PAUSED, f"the pause of {landing.seat} to end")
@@ -103,47 +107,53 @@ def ruling(landing: Landing, facts: Facts) -> Ruling:
     )
 
 
-def outranks(landing: Landing, hold: Hold, *, on_forge: bool) -> bool:
+def approval_overrides(landing: Landing, hold: Hold, *, on_forge: bool) -> bool:
     """Whether a person's yes overrides the hold.
 
     On a pull request, it overrides only a hold that was shown to them with the request.
     """
-    if landing.yes is None or not landing.approved_by:
+    if landing.approval is None or not landing.approved_by:
         return False
-    return not on_forge or hold.code == landing.yes.despite
+    return not on_forge or hold.code == landing.approval.overridden_hold
 
 
-def has_doubt(landing: Landing, facts: Facts) -> bool:
+def must_store_reason(landing: Landing, facts: Facts) -> bool:
     """Whether the reason to ask must be stored, so that only a yes can merge the branch.
 
     `automerge` never ends such a reason, and a later read might not find it again.
     """
-    return bool(facts.doubt) or landing.foreign == landing.head
+    return bool(facts.why_needs_person) or landing.foreign_commit == landing.head
 
 
 def _is_auto(facts: Facts) -> bool:
     return facts.consent.mode(facts.merge) == "auto"
 
 
-def _doubt(landing: Landing, facts: Facts) -> str:
+def _why_needs_person(landing: Landing, facts: Facts) -> str:
     """Return a cause to ask a person that no claim of the agent can make up for, or ''."""
     has_foreign = (
         landing.pull is not None and landing.has_pull and landing.pull.compared.has_foreign
     )
-    if landing.foreign == landing.head and (has_foreign or not (facts.doubt or landing.is_claimed)):
+    if landing.foreign_commit == landing.head and (
+        has_foreign or not (facts.why_needs_person or landing.is_claimed)
+    ):
         return sentences.pushed_by_person(landing.head)
-    if facts.doubt or not _is_auto(facts):
-        return facts.doubt
-    if landing.needs_person or landing.has_outsider:
-        return landing.needs_person or sentences.OUTSIDER
+    if facts.why_needs_person or not _is_auto(facts):
+        return facts.why_needs_person
+    if landing.why_needs_person or landing.has_outsider:
+        return landing.why_needs_person or sentences.OUTSIDER
     # The refusal has ended, but `automerge` merges only another change.
     return sentences.SAME_COMMIT if landing.is_refused and facts.consent.automerge else ""
 
 
 def _why_asked_again(landing: Landing, facts: Facts) -> str:
     """Say why a person is asked again about a change that has had a yes, or return ''."""
-    is_freed = landing.is_freed(facts.consent.automerge)
-    return landing.asked if landing.has_had_yes and not (landing.stopped_by or is_freed) else ""
+    is_released = landing.is_released_by(facts.consent.automerge)
+    return (
+        landing.why_auto_asks
+        if landing.was_head_approved and not (landing.stopped_by or is_released)
+        else ""
+    )
 
 
 def _pending_instructions(landing: Landing, facts: Facts) -> Hold | InstructAgent | None:
@@ -153,23 +163,27 @@ def _pending_instructions(landing: Landing, facts: Facts) -> Hold | InstructAgen
     """
     consent = facts.consent
     is_stopped = landing.is_stopped(consent.automerge)
-    needs_person = consent.words or consent.doubt or facts.found.doubt or is_stopped
-    if needs_person or not _is_auto(facts) or "review" in landing.claims.values():
+    needs_person = (
+        consent.objections or consent.why_needs_person or facts.check_result.doubt or is_stopped
+    )
+    if needs_person or not _is_auto(facts) or "review" in landing.claimed_states.values():
         return None
     if consent.has_unread:
         return Hold("unread", f"{landing.seat} to read a new message")
-    words = tuple(one for one in consent.instructions if one.at > landing.told_at)
-    times = [one.at for one in words]
+    instructions = tuple(one for one in consent.instructions if one.at > landing.instructed_until)
+    times = [one.at for one in instructions]
     if (
-        consent.given_at is not None
+        consent.automerge_at is not None
         and not landing.is_claimed
-        and consent.given_at > landing.told_at
+        and consent.automerge_at > landing.instructed_until
     ):
-        times.append(consent.given_at)
-    return InstructAgent(words, max(*times, consent.given_at or NEVER)) if times else None
+        times.append(consent.automerge_at)
+    return (
+        InstructAgent(instructions, max(*times, consent.automerge_at or NEVER)) if times else None
+    )
 
 
-def _need_for_a_yes(landing: Landing, facts: Facts) -> AskPerson | None:
+def _ask_unless_auto(landing: Landing, facts: Facts) -> AskPerson | None:
     """Ask a person, unless the mode is `auto` and the agent's claim is enough.
 
     An objection is not put into `why`, because the request quotes it anyway. If all objections are
@@ -178,22 +192,30 @@ def _need_for_a_yes(landing: Landing, facts: Facts) -> AskPerson | None:
     """
     consent = facts.consent
     if _why_asked_again(landing, facts) or (
-        _is_auto(facts) and landing.needs_yes(consent.automerge)
+        _is_auto(facts) and landing.needs_approval(consent.automerge)
     ):
-        return AskPerson(f"{landing.asked} {consent.doubt}".strip())
+        return AskPerson(f"{landing.why_auto_asks} {consent.why_needs_person}".strip())
     is_stopped = landing.is_stopped(consent.automerge)
-    if landing.claims and (is_stopped or not landing.is_claimed):
+    if landing.claimed_states and (is_stopped or not landing.is_claimed):
         return AskPerson(sentences.STOPPED if is_stopped else sentences.NOT_CLAIMED_AGAIN)
     if not _is_auto(facts):
-        return AskPerson(consent.doubt or sentences.unused(consent.unused))
-    if not all(one.goal for one in consent.words):  # an objection is somewhere else than on a goal
-        return AskPerson(consent.doubt)
+        return AskPerson(
+            consent.why_needs_person or sentences.why_automerge_unused(consent.unused_automerge)
+        )
+    if not all(
+        one.goal for one in consent.objections
+    ):  # an objection is somewhere else than on a goal
+        return AskPerson(consent.why_needs_person)
     if not landing.is_claimed:
-        return AskPerson(consent.doubt or sentences.NOT_CLAIMED, is_lasting=False)
-    if "review" in landing.claims.values():
+        return AskPerson(consent.why_needs_person or sentences.NOT_CLAIMED, is_lasting=False)
+    if "review" in landing.claimed_states.values():
         return AskPerson(sentences.WANTS_REVIEW)
-    if landing.is_refused and not consent.words:  # a yes on the goal has ended the refusal
+    if landing.is_refused and not consent.objections:  # a yes on the goal has ended the refusal
         return AskPerson(sentences.SAME_COMMIT)
-    if facts.found.doubt:  # the verdict names it
-        return AskPerson(consent.doubt)
-    return AskPerson(consent.doubt, is_lasting=False) if consent.words or consent.doubt else None
+    if facts.check_result.doubt:  # the verdict names it
+        return AskPerson(consent.why_needs_person)
+    return (
+        AskPerson(consent.why_needs_person, is_lasting=False)
+        if consent.objections or consent.why_needs_person
+        else None
+    )

@@ -8,10 +8,10 @@ outage, so the node waits and tries again.
 from datetime import datetime, timedelta
 from typing import Final
 
-from crewlet.features.landing.checks.machine.landing import Landing, Mender
-from crewlet.features.landing.checks.machine.verdict import CheckNote, Finding
+from crewlet.features.landing.checks.machine.landing import Fixer, Landing
+from crewlet.features.landing.checks.machine.verdict import CheckNote, CheckResult
 
-PASS_HOLDS: Final = timedelta(days=1)
+PASS_VALID_FOR: Final = timedelta(days=1)
 """How long a pass counts for the same commits and settings."""
 MAX_CONFLICTS: Final = 10
 """How many conflicts with a moving base go back to the agent without using up its retries."""
@@ -20,18 +20,20 @@ SETUP_WAITS: Final = tuple(timedelta(minutes=minutes) for minutes in (1, 4, 10))
 """The waits before each new try, if `setup` fails on the base too, as in a registry's outage."""
 
 
-def still_holds(check_result: Finding, head: str, base: str, settings: str, now: datetime) -> bool:
+def is_pass_still_valid(
+    check_result: CheckResult, head: str, base: str, settings: str, now: datetime
+) -> bool:
     """Whether this earlier result is a pass that makes a check of these commits needless."""
     if (
         check_result.verdict != "passed"
         or check_result.at is None
-        or now - check_result.at > PASS_HOLDS
+        or now - check_result.at > PASS_VALID_FOR
     ):
         return False
     return (check_result.head, check_result.base, check_result.settings) == (head, base, settings)
 
 
-def is_repeated(check_result: Finding, earlier: Finding | None) -> bool:
+def is_repeated(check_result: CheckResult, earlier: CheckResult | None) -> bool:
     """Whether the agent has had this failure, and has not changed its work."""
     return earlier is not None and (earlier.head, earlier.reason) == (
         check_result.head,
@@ -39,7 +41,7 @@ def is_repeated(check_result: Finding, earlier: Finding | None) -> bool:
     )
 
 
-def is_new_conflict(check_result: Finding, note: CheckNote) -> bool:
+def is_new_conflict(check_result: CheckResult, note: CheckNote) -> bool:
     """Whether the failure is a conflict with a commit of the base that is new to the turn.
 
     After MAX_CONFLICTS, no conflict counts as new.
@@ -49,8 +51,8 @@ def is_new_conflict(check_result: Finding, note: CheckNote) -> bool:
     return check_result.base not in note.conflicts
 
 
-def goes_back(
-    check_result: Finding, earlier: Finding | None, note: CheckNote, retries: int
+def goes_back_to_agent(
+    check_result: CheckResult, earlier: CheckResult | None, note: CheckNote, retries: int
 ) -> bool:
     """Whether a failure goes back to the agent in its turn, to be mended.
 
@@ -62,19 +64,19 @@ def goes_back(
         check_result, earlier
     ):
         return False
-    knows_red_base = note.found is not None and note.found.reason == "base"
+    knows_red_base = note.last_result is not None and note.last_result.reason == "base"
     if check_result.reason == "base" and (check_result.in_setup or knows_red_base):
         return False
     return is_new_conflict(check_result, note) or note.sent_back - len(note.conflicts) < retries
 
 
-def mender_of(check_result: Finding, rechecks: int) -> Mender:
+def fixer_of(check_result: CheckResult, rechecks: int) -> Fixer:
     """Return who acts on a failure that does not go back to the agent."""
     is_outage = check_result.reason == "base" and check_result.in_setup
     return "node" if is_outage and rechecks < len(SETUP_WAITS) else "person"
 
 
-def needs_second_try(check_result: Finding, earlier: Finding | None) -> bool:
+def needs_second_try(check_result: CheckResult, earlier: CheckResult | None) -> bool:
     """Whether the check runs once more before a person is asked."""
     if check_result.reason not in ("check", "base") or check_result.timed_out:
         return False
@@ -85,7 +87,7 @@ def is_setup_due(landing: Landing, now: datetime) -> bool:
     """Whether the wait is over before the next try of a `setup` that has failed."""
     if (
         landing.state != "failed"
-        or landing.mender != "node"
+        or landing.fixer != "node"
         or not landing.check
         or not landing.check.at
     ):

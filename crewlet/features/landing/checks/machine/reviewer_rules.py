@@ -17,14 +17,14 @@ from crewlet.features.landing.checks.machine.landing import (
     Wake,
 )
 from crewlet.features.landing.checks.machine.transitions import (
-    offered,
     with_effects,
+    with_lasting_request,
     with_state,
     with_verdict,
 )
 
 
-def held_back(landing: Landing, input: Passed) -> Landing | None:
+def held_for_review(landing: Landing, input: Passed) -> Landing | None:
     """Hold passed work that lacks the reviewer's yes, and return the new landing.
 
     Return None if the work needs no review now, or has the reviewer's yes.
@@ -32,48 +32,50 @@ def held_back(landing: Landing, input: Passed) -> Landing | None:
     if (
         not input.reviewer
         or landing.approved_by
-        or not landing.is_offered
+        or not landing.is_proposed
         or input.hold is not None
     ):
         return None
-    check_result = input.found
+    check_result = input.check_result
     if landing.state == "waiting" and landing.check is not None:  # a person is deciding already
-        return with_verdict(landing, check_result.held_by(landing.check.obstacle))
-    if not landing.claims:
-        return offered(landing, check_result.held_by(sentences.reviews_only_items(input.reviewer)))
-    opinion = landing.opinion
-    if opinion is None or opinion.reviewer != input.reviewer:
+        return with_verdict(landing, check_result.with_obstacle(landing.check.obstacle))
+    if not landing.claimed_states:
+        return with_lasting_request(
+            landing, check_result.with_obstacle(sentences.reviews_only_items(input.reviewer))
+        )
+    review = landing.agent_review
+    if review is None or review.reviewer != input.reviewer:
         landing = _ask_reviewer(landing, input.reviewer)
-    elif opinion.verdict == "yes":
+    elif review.verdict == "yes":
         return None
-    elif opinion.verdict:
-        return offered(landing, check_result)
+    elif review.verdict:
+        return with_lasting_request(landing, check_result)
     return with_verdict(
-        landing, check_result.held_by(f"Not merged: it waits for {landing.waits_for}.")
+        landing, check_result.with_obstacle(f"Not merged: it waits for {landing.waits_for}.")
     )
 
 
 def _ask_reviewer(landing: Landing, reviewer: str) -> Landing:
     """Ask the reviewer. The items stay in `doing`, because `review` would ask a person."""
-    opinion = AgentReview(reviewer=reviewer, key=min(landing.claims), commit=landing.head)
+    review = AgentReview(reviewer=reviewer, key=min(landing.claimed_states), commit=landing.head)
     hold = Hold("reviewer", f"a review by {reviewer}")
-    landing = replace(with_state(landing, "reviewing"), opinion=opinion, hold=hold)
+    landing = replace(with_state(landing, "reviewing"), agent_review=review, hold=hold)
     return with_effects(
-        landing, *(SetState(key, "doing") for key in landing.claims), AskReviewer(opinion)
+        landing, *(SetState(key, "doing") for key in landing.claimed_states), AskReviewer(review)
     )
 
 
 def reviewed(landing: Landing, input: Reviewed) -> Landing:
     """Apply the reviewer's verdict. A no sends the work back, while rounds are left.
 
-    Otherwise the lander checks the work once more, and `held_back` then acts on the verdict.
+    Otherwise the lander checks the work once more, and `held_for_review` then acts on the verdict.
     """
-    opinion = input.opinion
-    if landing.open_review is None or landing.open_review.commit != opinion.commit:
-        raise Stale(f"{opinion.commit[:7]} is not under review")
-    if opinion.verdict == "no" and landing.rejections < input.rounds:
-        landing = replace(landing, opinion=opinion, rejections=landing.rejections + 1)
-        wake = Wake(text=sentences.rejected(opinion), advice=sentences.AFTER_REVIEW)
+    review = input.review
+    if landing.open_review is None or landing.open_review.commit != review.commit:
+        raise Stale(f"{review.commit[:7]} is not under review")
+    if review.verdict == "no" and landing.rejections < input.rounds:
+        landing = replace(landing, agent_review=review, rejections=landing.rejections + 1)
+        wake = Wake(text=sentences.rejected(review), advice=sentences.AFTER_REVIEW)
         return with_effects(with_state(landing, "pushed"), wake)
     hold = Hold("queued", "a last check after its review")
-    return replace(with_state(landing, "reviewing"), opinion=opinion, hold=hold)
+    return replace(with_state(landing, "reviewing"), agent_review=review, hold=hold)

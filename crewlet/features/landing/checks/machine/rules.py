@@ -26,7 +26,7 @@ from crewlet.features.landing.checks.machine import (
 )
 from crewlet.features.landing.checks.machine.inputs import Input, Stale
 from crewlet.features.landing.checks.machine.landing import (
-    ENDED,
+    ENDED_STATES,
     AskForHelp,
     CloseQuestion,
     Hold,
@@ -43,32 +43,32 @@ from crewlet.features.landing.checks.machine.reason import (
     Facts,
     InstructAgent,
     Merge,
-    has_doubt,
+    must_store_reason,
     ruling,
 )
 from crewlet.features.landing.checks.machine.transitions import (
     approved,
-    asking,
+    asking_person,
     carried_over,
     held,
     instructing_agent,
     merged,
-    offered,
-    posted,
-    renewed,
     requiring_approval,
-    settled,
     unclaimed,
     with_check,
+    with_claims_applied,
     with_consent,
+    with_current_request,
     with_effects,
+    with_lasting_request,
     with_new_work,
+    with_post,
     with_refusal,
     with_state,
     with_verdict,
     withdrawn,
 )
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 
 # The most entries of a landing's `starts`, `merges`, `tasks` and `worked_in`, in this order.
 MAX_STARTS: Final = 200
@@ -82,7 +82,7 @@ def step(landing: Landing, input: Input) -> Landing:
 
     Raises Stale if the input is about another commit or state.
     """
-    return renewed(RULES[type(input)](landing, input))
+    return with_current_request(RULES[type(input)](landing, input))
 
 
 # -- the agent works -------------------------------------------------------------------
@@ -95,21 +95,25 @@ def _started(landing: Landing, input: inputs.Started) -> Landing:
     is_at_tip = input.has_tip or not landing.work.unpushed
     begins_anew = not landing.starts or (landing.state == "merged" and is_at_tip)
     if input.tip:
-        landing = replace(landing, late="")
+        landing = replace(landing, late_commit="")
     first = [input.tip] if input.tip and begins_anew else []
     starts = tuple(dict.fromkeys([*first, *landing.starts, *input.starts]))
     # Drop the middle. The newest commits contain those, unless the base was rewritten.
     if len(starts) > MAX_STARTS:
         starts = (*starts[: MAX_STARTS // 2], *starts[-MAX_STARTS // 2 :])
     for item in input.items[:1]:
-        # `is_aside` stays set if a seat other than the item's assignee has begun it.
-        is_aside = input.is_aside and (landing.is_aside or not (landing.made_for or landing.head))
-        landing = replace(landing, made_for=item.id, is_aside=is_aside)
+        # `is_by_non_assignee` stays set if a seat other than the item's assignee has begun it.
+        is_by_non_assignee = input.is_by_non_assignee and (
+            landing.is_by_non_assignee or not (landing.made_for_item or landing.head)
+        )
+        landing = replace(landing, made_for_item=item.id, is_by_non_assignee=is_by_non_assignee)
     if input.conversation:
         landing = _with_conversation(landing, input.conversation)
     if input.chat:  # without unmerged changes, the turn's first message orders new work
-        asked_at = landing.asked_at if landing.has_edits else input.asked_at or landing.asked_at
-        landing = replace(landing, chat=input.chat, asked_at=asked_at)
+        ordered_at = (
+            landing.ordered_at if landing.has_edits else input.ordered_at or landing.ordered_at
+        )
+        landing = replace(landing, chat=input.chat, ordered_at=ordered_at)
     landing = replace(landing, has_outsider=landing.has_outsider or input.has_outsider)
     landing = replace(
         landing, tasks=tuple(dict.fromkeys((*landing.tasks, *input.tasks)))[-MAX_TASKS:]
@@ -126,7 +130,7 @@ def _with_conversation(landing: Landing, conversation: str) -> Landing:
     person must approve the merge.
     """
     earlier = (
-        (landing.worked_in or (landing.source.conversation, landing.chat))
+        (landing.worked_in or (landing.last_turn.conversation, landing.chat))
         if landing.has_edits
         else ()
     )
@@ -143,23 +147,25 @@ def _pushed(landing: Landing, input: inputs.Pushed) -> Landing:
     """
     work = input.work
     landing = replace(landing, has_outsider=landing.has_outsider or input.has_outsider)
-    has_no_new_commit = work.head in ("", landing.head, landing.late) or (
+    has_no_new_commit = work.head in ("", landing.head, landing.late_commit) or (
         landing.state == "merged" and not work.files
     )
     if has_no_new_commit and not input.new_base:
         # A branch that was merged or deleted has no diff, so the earlier one stays.
         landing = replace(landing, work=replace(landing.work, unpushed=work.unpushed))
-        return landing if landing.state in ENDED else _with_items(landing, input.items)
+        return landing if landing.state in ENDED_STATES else _with_items(landing, input.items)
     if not input.in_turn:
         _expect(landing, "approved", "held", "reviewing", "failed")
         landing = replace(landing, base=input.new_base or landing.base)
         if not has_no_new_commit:
-            landing = replace(landing, foreign=work.head)
+            landing = replace(landing, foreign_commit=work.head)
         return held(with_new_work(landing, work), Hold("check", "a check of its new commit"))
     if landing.merge is not None:
-        landing = replace(landing, merges=(*landing.merges, landing.merge)[-MAX_MERGES:], late="")
+        landing = replace(
+            landing, merges=(*landing.merges, landing.merge)[-MAX_MERGES:], late_commit=""
+        )
         landing = with_effects(landing, *(Reopen(item.key) for item in input.items))
-    if landing.state in ENDED:
+    if landing.state in ENDED_STATES:
         landing = replace(landing, description="", described_in="")
         ids = {item.id for item in input.items}
         landing = replace(landing, items=tuple(item for item in landing.items if item.id in ids))
@@ -174,7 +180,7 @@ def _with_items(landing: Landing, items: Iterable[Item]) -> Landing:
 def _replayed(landing: Landing, input: inputs.Replayed) -> Landing:
     """Take over the rebased commit. It is the same change, so a claim and a yes stay."""
     _expect_head(landing, input.old)
-    landing = requiring_approval(landing, input.needs_person)
+    landing = requiring_approval(landing, input.why_needs_person)
     landing = carried_over(
         landing, replace(landing, work=replace(input.work, check=None), starts=input.starts)
     )
@@ -185,13 +191,17 @@ def _replayed(landing: Landing, input: inputs.Replayed) -> Landing:
     )
 
 
-def _read(landing: Landing, input: inputs.Read) -> Landing:
+def _item_read(landing: Landing, input: inputs.ItemRead) -> Landing:
     """Note how far the agent has read an item. If that was news for it, its claim ends."""
     items = tuple(
-        replace(item, read=max(item.read, input.position)) if item.key == input.key else item
+        replace(item, read_position=max(item.read_position, input.position))
+        if item.key == input.key
+        else item
         for item in landing.items
     )
-    return replace(landing, items=items, claim="" if input.had_words else landing.claim)
+    return replace(
+        landing, items=items, claimed_commit="" if input.had_updates else landing.claimed_commit
+    )
 
 
 def _answered(landing: Landing, input: inputs.Answered) -> Landing:
@@ -199,41 +209,53 @@ def _answered(landing: Landing, input: inputs.Answered) -> Landing:
     landing = stops.confirm_own_moves(landing, input)
     if landing.state == "withdrawn":  # it got no `Read` inputs during the turn, so catch up
         for item in input.items:
-            landing = _read(landing, inputs.Read(item.key, item.read, had_words=False))
-    is_decided = landing.state not in ENDED and landing.yes is not None
+            landing = _item_read(
+                landing, inputs.ItemRead(item.key, item.read_position, had_updates=False)
+            )
+    is_decided = landing.state not in ENDED_STATES and landing.approval is not None
     # Once a person has said yes, the agent can make a claim but not take one back.
-    claims = {item.id: item.claim for item in input.items if item.claim or not is_decided}
+    claims = {
+        item.id: item.claimed_state for item in input.items if item.claimed_state or not is_decided
+    }
     items = _with_items(landing, input.items).items
     # No new claim counts for stopped work.
-    new_claim = landing.claim if landing.is_stopped(input.automerge) else landing.head
+    new_claim = landing.claimed_commit if landing.is_stopped(input.automerge) else landing.head
     # An earlier claim ends if the agent has been given new instructions since.
-    earlier_claim = landing.claim if input.told_at <= landing.told_at else ""
+    earlier_claim = (
+        landing.claimed_commit if input.instructed_until <= landing.instructed_until else ""
+    )
     new = replace(
-        requiring_approval(landing, input.needs_person),
-        source=input.source,
+        requiring_approval(landing, input.why_needs_person),
+        last_turn=input.last_turn,
         base=input.base,
         answer=input.answer,
-        items=tuple(replace(one, claim=claims.get(one.id, one.claim)) for one in items),
-        claim={"new": new_claim, "kept": earlier_claim, "lapsed": ""}[input.claim],
-        told_at=max(landing.told_at, input.told_at),
-        work=replace(landing.work, sent_back=max(landing.work.sent_back, input.source.sent_back)),
+        items=tuple(
+            replace(one, claimed_state=claims.get(one.id, one.claimed_state)) for one in items
+        ),
+        claimed_commit={"new": new_claim, "kept": earlier_claim, "lapsed": ""}[input.claim],
+        instructed_until=max(landing.instructed_until, input.instructed_until),
+        work=replace(
+            landing.work, sent_back=max(landing.work.sent_back, input.last_turn.sent_back)
+        ),
     )
     if landing.state == "merged":
         return new
-    if input.offers_help and leftover_rules.is_help(new):
-        new = leftover_rules.as_help(new, has_guest=input.has_guest)
+    if input.may_offer_delegated_work and leftover_rules.is_delegated_work(new):
+        new = leftover_rules.as_delegated_work(new, has_outsider_text=input.has_outsider_text)
     if landing.base not in ("", input.base):
         return with_new_work(new, new.work)
-    is_offered = landing.state in ("waiting", "submitted")
-    asks_for_other_items = is_offered and new.claims.keys() != landing.claims.keys()
+    is_proposed = landing.state in ("waiting", "submitted")
+    asks_for_other_items = (
+        is_proposed and new.claimed_states.keys() != landing.claimed_states.keys()
+    )
     return (
         with_state(new, "pushed") if landing.state == "withdrawn" or asks_for_other_items else new
     )
 
 
-def _flagged(landing: Landing, input: inputs.Flagged) -> Landing:
+def _safety_stopped(landing: Landing, input: inputs.SafetyStopped) -> Landing:
     """Require a person's yes, because the model's provider has stopped a turn as unsafe."""
-    return replace(landing, needs_person=sentences.FLAGGED)
+    return replace(landing, why_needs_person=sentences.FLAGGED)
 
 
 # -- the node checks -------------------------------------------------------------------
@@ -241,16 +263,16 @@ def _flagged(landing: Landing, input: inputs.Flagged) -> Landing:
 
 def _passed(landing: Landing, input: inputs.Passed) -> Landing:
     """Send work that has passed on: to its reviewer, to a pull request, or to reason.py."""
-    check_result = input.found
+    check_result = input.check_result
     _expect_check(landing, check_result, in_turn=input.in_turn)
     if landing.state == "merged":  # by the lander, during the turn's check
         return landing
     if input.merge != "off":
-        landing = leftover_rules.with_pass(landing)
+        landing = leftover_rules.with_unmerged_commit(landing)
     if landing.state == "withdrawn":
-        why = sentences.ASIDE if landing.is_aside else sentences.CLOSED
+        why = sentences.NOT_ASSIGNEE if landing.is_by_non_assignee else sentences.CLOSED
         return with_verdict(
-            landing, check_result if input.merge == "off" else check_result.held_by(why)
+            landing, check_result if input.merge == "off" else check_result.with_obstacle(why)
         )
     landing = with_refusal(landing) if input.is_refused else landing
     landing = stops.note_deleted_branch(
@@ -258,24 +280,24 @@ def _passed(landing: Landing, input: inputs.Passed) -> Landing:
     )
     if landing.state != "approved":
         landing = with_effects(landing, CloseQuestion(sentences.no_answer_needed(check_result)))
-    if input.submits:
-        landing = pull_rules.described(landing)
-    if (unreviewed := reviewer_rules.held_back(landing, input)) is not None:
+    if input.has_forge:
+        landing = pull_rules.with_description(landing)
+    if (unreviewed := reviewer_rules.held_for_review(landing, input)) is not None:
         return unreviewed
-    if input.submits:
+    if input.has_forge:
         return pull_rules.passed(landing, input)
     return _apply_ruling(pull_rules.without_pull(landing), input)
 
 
 def _apply_ruling(landing: Landing, input: inputs.Passed) -> Landing:
     """Do what reason.py rules. The node pushes only right after this has approved the landing."""
-    check_result = input.found
+    check_result = input.check_result
     facts = Facts(
         merge=input.merge,
-        found=check_result,
+        check_result=check_result,
         hold=input.hold,
         is_paused=input.is_paused,
-        doubt=input.doubt,
+        why_needs_person=input.why_needs_person,
         consent=input.consent,
     )
     match ruling(landing, facts):
@@ -286,18 +308,20 @@ def _apply_ruling(landing: Landing, input: inputs.Passed) -> Landing:
             in_turn = input.in_turn and not is_left_to_lander
             landing = replace(with_check(landing, check_result), automerge=automerge)
             return approved(landing, reason, in_turn=in_turn)
-        case AskPerson() as offer:
-            return asking(landing, check_result, offer, has_doubt=has_doubt(landing, facts))
-        case InstructAgent() as tell:
-            landing = instructing_agent(with_check(landing, check_result), tell)
+        case AskPerson() as ask:
+            return asking_person(
+                landing, check_result, ask, always_needs_person=must_store_reason(landing, facts)
+            )
+        case InstructAgent() as instruction:
+            landing = instructing_agent(with_check(landing, check_result), instruction)
             return with_verdict(landing, landing.check or check_result)
         case Hold() as hold:
             landing = held(with_check(landing, check_result), hold)
             return with_verdict(landing, landing.check or check_result)
         case DoNotMerge(why=why):
             state = "" if landing.is_claimed else "review"
-            return settled(
-                with_verdict(with_state(landing, "passed"), check_result.held_by(why)), state
+            return with_claims_applied(
+                with_verdict(with_state(landing, "passed"), check_result.with_obstacle(why)), state
             )
 
 
@@ -306,23 +330,23 @@ def _failed(landing: Landing, input: inputs.Failed) -> Landing:
 
     The claim and a yes stay, in case the same commit passes later.
     """
-    check_result = input.found
+    check_result = input.check_result
     _expect_check(landing, check_result, in_turn=input.in_turn)
-    if landing.state in ENDED:
-        return landing if input.mender == "agent" else _report_to_turn_only(landing, check_result)
+    if landing.state in ENDED_STATES:
+        return landing if input.fixer == "agent" else _report_to_turn_only(landing, check_result)
     if landing.has_pull and not input.in_turn:
         landing, input = pull_rules.counted_failure(landing, input)
-    was_asked = landing.state == "failed" and landing.mender == "person"
+    was_asked = landing.state == "failed" and landing.fixer == "person"
     rechecks = 0 if input.in_turn else landing.rechecks + 1
-    new = replace(with_state(landing, "failed"), mender=input.mender, rechecks=rechecks)
-    if input.mender == "agent" and input.in_turn:
+    new = replace(with_state(landing, "failed"), fixer=input.fixer, rechecks=rechecks)
+    if input.fixer == "agent" and input.in_turn:
         return with_check(new, check_result)  # the turn goes on, and records only its last verdict
     if landing.requests or landing.has_pull:
-        new = with_effects(new, *(SetState(key, "doing") for key in landing.claims))
+        new = with_effects(new, *(SetState(key, "doing") for key in landing.claimed_states))
     new = with_verdict(new, check_result)
-    if input.mender == "agent":
+    if input.fixer == "agent":
         return with_effects(new, CloseQuestion(sentences.no_answer_needed(check_result)), Wake())
-    if input.mender == "node":
+    if input.fixer == "node":
         return replace(new, hold=Hold("setup", "another try of `setup`"))
     if check_result.reason == "base":
         new = replace(new, hold=Hold("base", f"{landing.base} to be mended"))
@@ -330,7 +354,7 @@ def _failed(landing: Landing, input: inputs.Failed) -> Landing:
         return new
     if landing.items or input.in_turn:
         return with_effects(new, AskForHelp(is_repeated=was_asked and input.is_rerun))
-    return posted(new, with_work("", check_result.text))
+    return with_post(new, with_work("", check_result.text))
 
 
 def _unchanged(landing: Landing, input: inputs.Unchanged) -> Landing:
@@ -339,27 +363,27 @@ def _unchanged(landing: Landing, input: inputs.Unchanged) -> Landing:
     If the seat merges, its claimed items go to `review`, for a person to accept. A goal whose parts
     have done the work gets the state that the agent has claimed.
     """
-    check_result = input.found
+    check_result = input.check_result
     _expect_head(landing, check_result.head)
-    if landing.state not in ENDED:
+    if landing.state not in ENDED_STATES:
         was_merged_by_hand = landing.work.files and landing.work.verdict == "passed"
         landing = with_state(
             landing if was_merged_by_hand else with_check(landing, check_result), "passed"
         )
-    landing = replace(landing, unmerged="")
+    landing = replace(landing, unmerged_commit="")
     landing = with_effects(
         _report_to_turn_only(landing, check_result),
         CloseQuestion(sentences.no_answer_needed(check_result)),
     )
-    return settled(landing, "" if input.merge == "off" else "review", but=input.goals)
+    return with_claims_applied(landing, "" if input.merge == "off" else "review", but=input.goals)
 
 
-def _report_to_turn_only(landing: Landing, check_result: Finding) -> Landing:
+def _report_to_turn_only(landing: Landing, check_result: CheckResult) -> Landing:
     """Record a verdict as the turn's result, and leave the landing's own verdict as it is."""
-    source = replace(
-        landing.source, verdict="" if check_result == landing.check else check_result.text
+    last_turn = replace(
+        landing.last_turn, verdict="" if check_result == landing.check else check_result.text
     )
-    return with_effects(replace(landing, source=source), Record(check_result))
+    return with_effects(replace(landing, last_turn=last_turn), Record(check_result))
 
 
 def _held(landing: Landing, input: inputs.Held) -> Landing:
@@ -375,12 +399,12 @@ def _withdrawn(landing: Landing, input: inputs.Withdrawn) -> Landing:
 
     If the branch has other items too, and no lost item was claimed, it goes on without the lost.
     """
-    if landing.state in ENDED:
+    if landing.state in ENDED_STATES:
         return landing
     others = tuple(item for item in landing.items if item.key not in input.keys)
-    if input.keys and others and landing.claims.keys().isdisjoint(input.keys):
+    if input.keys and others and landing.claimed_states.keys().isdisjoint(input.keys):
         return replace(landing, items=others)
-    if others or not (landing.needs_claim or landing.made_for):
+    if others or not (landing.needs_claim or landing.made_for_item):
         # Later work will include these commits.
         landing = requiring_approval(landing, sentences.HAS_WITHDRAWN_WORK)
     return withdrawn(landing)
@@ -389,12 +413,12 @@ def _withdrawn(landing: Landing, input: inputs.Withdrawn) -> Landing:
 def _restored(landing: Landing, input: inputs.Restored) -> Landing:
     """Bring back passed work that was withdrawn or sent back, because a person says yes to it."""
     _expect_head(landing, input.head)
-    if not landing.is_set_aside:
+    if not landing.is_restorable:
         raise Stale(f"the work is {landing.state}")
     return with_state(landing, "passed")
 
 
-def _moved(landing: Landing, input: inputs.Moved) -> Landing:
+def _reassigned(landing: Landing, input: inputs.Reassigned) -> Landing:
     """Give the branch to the item's new assignee. The former seat's lander ends its request."""
     if input.seat == landing.seat:
         return landing
@@ -402,34 +426,36 @@ def _moved(landing: Landing, input: inputs.Moved) -> Landing:
     if landing.state == "merged":
         return replace(landing, work=work)
     return replace(
-        unclaimed(with_state(replace(landing, request=""), "pushed")), work=work, yes=None
+        unclaimed(with_state(replace(landing, request=""), "pushed")), work=work, approval=None
     )
 
 
 # -- the node merges -------------------------------------------------------------------
 
 
-def _refused(landing: Landing, input: inputs.Refused) -> Landing:
+def _push_refused(landing: Landing, input: inputs.PushRefused) -> Landing:
     """Ask a person, because the node could not push the merge."""
     _expect(landing, "approved", "reviewing")
     _expect_head(landing, input.head)
     if landing.check is None:
-        return held(replace(landing, yes=None), Hold("check", "a check of its new commit"))
-    return offered(landing, landing.check.held_by(input.reason))
+        return held(replace(landing, approval=None), Hold("check", "a check of its new commit"))
+    return with_lasting_request(landing, landing.check.with_obstacle(input.reason))
 
 
 def _merged(landing: Landing, input: inputs.Merged) -> Landing:
     """Record the merge. The base has the work, whatever was decided meanwhile."""
-    check_result = input.found
+    check_result = input.check_result
     _expect_head(landing, check_result.head)
     if landing.state == "merged":
         return landing
     return merged(
-        unclaimed(landing) if input.has_news else landing, check_result, in_turn=input.in_turn
+        unclaimed(landing) if input.has_unread_updates else landing,
+        check_result,
+        in_turn=input.in_turn,
     )
 
 
-def _expect_check(landing: Landing, check_result: Finding, *, in_turn: bool) -> None:
+def _expect_check(landing: Landing, check_result: CheckResult, *, in_turn: bool) -> None:
     """Raise Stale if the verdict is outdated.
 
     Any verdict is outdated once the head has changed. One from outside a turn is also outdated if a
@@ -454,9 +480,9 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.Started: _started,
     inputs.Pushed: _pushed,
     inputs.Replayed: _replayed,
-    inputs.Read: _read,
+    inputs.ItemRead: _item_read,
     inputs.Answered: _answered,
-    inputs.Flagged: _flagged,
+    inputs.SafetyStopped: _safety_stopped,
     inputs.Passed: _passed,
     inputs.Reviewed: reviewer_rules.reviewed,
     inputs.Failed: _failed,
@@ -466,12 +492,12 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.CommentHandled: person_rules.comment_handled,
     inputs.RequestRefreshed: consent_rules.request_refreshed,
     inputs.ActsRead: consent_rules.acts_read,
-    inputs.TakingBack: stops.note_own_move,
+    inputs.MovedBackInTurn: stops.note_own_move,
     inputs.MovedBack: stops.apply_move_back,
     inputs.Withdrawn: _withdrawn,
     inputs.Restored: _restored,
-    inputs.Moved: _moved,
-    inputs.Refused: _refused,
+    inputs.Reassigned: _reassigned,
+    inputs.PushRefused: _push_refused,
     inputs.Merged: _merged,
     inputs.Stranded: leftover_rules.stranded,
     inputs.LeftOver: leftover_rules.left_over,

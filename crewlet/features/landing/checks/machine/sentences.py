@@ -1,7 +1,7 @@
 """The texts that tell people and agents why a branch is merged or not. No I/O.
 
-No code depends on this wording. `found` is the result of the check. `words` are people's possible
-objections to the merge.
+No code depends on this wording. `check_result` is the result of the check. `acts` are people's
+possible objections to the merge.
 """
 
 from collections.abc import Sequence
@@ -12,10 +12,10 @@ from crewlet.agents.prompt import as_data
 from crewlet.agents.tools.limits import cut
 from crewlet.common.wording import argument, code_block, counted
 from crewlet.features.approvals.grammar import APPROVE
-from crewlet.features.landing.checks.machine.acts import Act, latest_of
+from crewlet.features.landing.checks.machine.acts import Act, latest_per_author
 from crewlet.features.landing.checks.machine.landing import AgentReview, Landing, Move
 from crewlet.features.landing.checks.machine.undo import Span
-from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.features.landing.checks.machine.verdict import CheckResult, one_line
 from crewlet.features.work.tracker.records import UNDO
 from crewlet.features.work.tracker.reviews import options_for
 from crewlet.turns.contract.branch import listed
@@ -24,21 +24,21 @@ from crewlet.turns.runs.request import Verdict
 if TYPE_CHECKING:
     from crewlet.features.work.tracker.results import Undone
 
-REASON_CHARS: Final = 4000
+MAX_REASON_CHARS: Final = 4000
 """The most characters of a reviewer's reason."""
-COMMENT_CHARS: Final = 10_000
+MAX_COMMENT_CHARS: Final = 10_000
 """So many characters of a person's reason fit into one comment, whatever their size in bytes."""
-FIRST_QUOTES: Final = 8
+MAX_QUOTES_IN_NOTICE: Final = 8
 """So many quotes fit into a notice, so the latest of each writer come first."""
-TOLD_CHARS: Final = 2000
+MAX_INSTRUCTION_CHARS: Final = 2000
 """The most characters of one instruction that the agent is shown."""
 
-QUESTION_CHARS: Final = 1500
+MAX_OUTPUT_CHARS: Final = 1500
 """The most characters of the check's output in the question to a person."""
 
 UNCLAIMED: Final = "Not merged: the agent has not set its item to review or done."
 CLOSED: Final = "Not merged: its item was closed or reassigned."
-ASIDE: Final = "Not merged: only the work of the item's assignee is merged."
+NOT_ASSIGNEE: Final = "Not merged: only the work of the item's assignee is merged."
 
 ASKED_BEFORE: Final = "A person was asked about this branch before, and decides again."
 OUTSIDER: Final = "The agent had a message from outside your team, so a person decides."
@@ -79,7 +79,7 @@ STATES: Final = {
     "ask": "The state done then asks a person to merge it, who reads your answer.",
 }
 
-NEEDS_A_YES: Final = (
+NEEDS_APPROVAL: Final = (
     f"Your work waits for a person. An approver's comment `{APPROVE}` merges it, and neither a "
     'state nor a comment such as "yes" does.'
 )
@@ -110,7 +110,7 @@ WITHOUT_ITEM: Final = (
 FINISH_AGAIN: Final = (
     f"Your branch is not merged yet, and a call of `{FINISH}` in an earlier turn no longer counts."
 )
-AS_HELP: Final = "After your answer, a person is asked to merge what you have pushed."
+DELEGATED_WORK: Final = "After your answer, a person is asked to merge what you have pushed."
 
 TAKING_BACK: Final = (
     "To take a file out of your change, rewrite your commits and force the push. A further commit "
@@ -118,7 +118,7 @@ TAKING_BACK: Final = (
 )
 
 NOT_POSTED: Final = "Your answer was not posted."
-BACK: Final = (
+FIX_AND_PUSH: Final = (
     "{how}, push, and answer again. Do not weaken the check. "
     "If you cannot mend it, say why without a new commit; the check then runs once more, and if "
     "it still fails, a person is asked."
@@ -134,36 +134,36 @@ def called_finished(landing: Landing, automerge: str = "") -> str:
     return f"{automerge} set automerge, and {claim}" if automerge else claim
 
 
-def words_stand(words: Sequence[Act]) -> str:
+def who_objects(acts: Sequence[Act]) -> str:
     """Say whose comments or refusal make a person decide, or return '' if there are none.
 
     Their text is not quoted, because a verdict may be public.
     """
-    if not words:
+    if not acts:
         return ""
-    last = words[-1]
+    last = acts[-1]
     where = f"{last.where[0].upper()}{last.where[1:]} at {_when(last)}"
-    done = UNDID if last.field == UNDO else DONE_BY.get(last.effect) or _what_they_did(words)
+    done = UNDID if last.field == UNDO else DONE_BY.get(last.effect) or _what_they_did(acts)
     text = f"{where}, {last.by} {done}"
-    if others := [*dict.fromkeys(one.by for one in words if one.by != last.by)]:
+    if others := [*dict.fromkeys(one.by for one in acts if one.by != last.by)]:
         text += f" Before that, {listed(others)} wrote too."
     # A yes on a goal ends only the objections on that goal, so it helps only if all are there.
     if last.goal and all(
-        one.goal == last.goal and not (one.is_apart or one.is_cut) for one in words
+        one.goal == last.goal and not (one.is_from_elsewhere or one.is_cut) for one in acts
     ):
         text += f" An approver's comment `{APPROVE}` on {last.goal} ends that for all its parts."
     return text
 
 
-def _what_they_did(words: Sequence[Act]) -> str:
+def _what_they_did(acts: Sequence[Act]) -> str:
     """Say what the person of the last objection has done. A text weighs most."""
-    fields = {one.field for one in words if one.by == words[-1].by}
+    fields = {one.field for one in acts if one.by == acts[-1].by}
     if fields & {"", "comment"}:
         return DISCUSSED
     return MOVED if fields == {"state"} else EDITED
 
 
-def unused(automerge: Act | None) -> str:
+def why_automerge_unused(automerge: Act | None) -> str:
     """Say why an `automerge` in the lineage does not merge this work, or return '' for None."""
     if automerge is None:
         return ""
@@ -173,9 +173,9 @@ def unused(automerge: Act | None) -> str:
 
 def quotes_of(landing: Landing) -> tuple[str, ...]:
     """Return a line for each quoted objection, after one on those that cannot be quoted."""
-    first = latest_of(landing.words or (), FIRST_QUOTES)
-    words = (*first, *(one for one in landing.words or () if one not in first))
-    lines = [f"{one.by}, {one.where}, {_when(one)}: {quote_of(one)}" for one in words]
+    first = latest_per_author(landing.quoted_objections or (), MAX_QUOTES_IN_NOTICE)
+    acts = (*first, *(one for one in landing.quoted_objections or () if one not in first))
+    lines = [f"{one.by}, {one.where}, {_when(one)}: {quote_of(one)}" for one in acts]
     return tuple(filter(None, [not_quoted(landing), *lines]))
 
 
@@ -185,15 +185,17 @@ def quote_of(act: Act) -> str:
 
 def not_quoted(landing: Landing) -> str:
     """Say how to read the objections that a request cannot quote whole, or return ''."""
-    if not (count := landing.unquoted + sum(one.is_cut for one in landing.words or ())):
+    if not (
+        count := landing.unquoted_count + sum(one.is_cut for one in landing.quoted_objections or ())
+    ):
         return ""
     what = f"{counted(count, 'act')} of people cannot be shown whole here"
     return f"{what}, so only `crewlet review` and the dashboard can give the yes."
 
 
-def not_kept(words: Sequence[Act], reader: str) -> str:
-    """Say why no yes of the person `reader` can end some of a review's `words`, or return ''."""
-    if not (lost := [one for one in words if one.is_cut and one.by != reader]):
+def why_unapprovable(acts: Sequence[Act], reader: str) -> str:
+    """Say why no yes of the person `reader` can end some of a review's `acts`, or return ''."""
+    if not (lost := [one for one in acts if one.is_cut and one.by != reader]):
         return ""
     by = lost[-1].by
     return (
@@ -202,8 +204,8 @@ def not_kept(words: Sequence[Act], reader: str) -> str:
     )
 
 
-def _when(words: Act) -> str:
-    return f"{words.at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+def _when(acts: Act) -> str:
+    return f"{acts.at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def not_shown(landing: Landing, run_id: str) -> str:
@@ -221,22 +223,24 @@ def not_shown(landing: Landing, run_id: str) -> str:
     return "\n".join([*lines, *last])
 
 
-def instructed(words: Sequence[Act]) -> str:
+def quoted_instructions(acts: Sequence[Act]) -> str:
     """Quote the instructions that came with `automerge`, for the agent."""
-    return "\n\n".join(f"{one.by}, {one.where}:\n{cut(one.text, TOLD_CHARS)}" for one in words)
+    return "\n\n".join(
+        f"{one.by}, {one.where}:\n{cut(one.text, MAX_INSTRUCTION_CHARS)}" for one in acts
+    )
 
 
-def told_to_claim(landing: Landing, words: Sequence[Act]) -> str:
+def told_to_claim(landing: Landing, acts: Sequence[Act]) -> str:
     """Return the node's advice that ends the message which wakes an agent for `automerge`."""
-    follow = " Do what those words ask of your work." if words else ""
+    follow = " Do what those words ask of your work." if acts else ""
     return f"A person has set automerge.{follow} {claim_again(landing)}"
 
 
-def yes_ended(approver: str, writer: str, word: str = "yes") -> str:
+def approval_voided(approver: str, writer: str, word: str = "yes") -> str:
     return f"{writer} wrote after the {word} of {approver}, so a person decides again."
 
 
-def yes_was_blind(approver: str, writer: str) -> str:
+def approved_without_seeing(approver: str, writer: str) -> str:
     return f"{approver} said yes without being shown all that {writer} wrote, so a person decides."
 
 
@@ -244,7 +248,7 @@ def moved_back(move: Move) -> str:
     return f"Not merged: {move.by} has moved {move.key} back."
 
 
-def moved_after_yes(move: Move, approver: str) -> str:
+def moved_after_approval(move: Move, approver: str) -> str:
     return f"{move.by} moved {move.key} back after the yes of {approver}, so a person decides."
 
 
@@ -252,7 +256,7 @@ def pushed_by_person(commit: str) -> str:
     return f"A person has pushed {commit[:7]} to its branch, so a person decides."
 
 
-def told_by_node(hint: str) -> str:
+def hint_for_agent(hint: str) -> str:
     return (
         f'The node posts this fact below your reply, so do not repeat it: "{hint}" '
         "Do not say that the work will be merged."
@@ -263,7 +267,7 @@ def goal_dropped(key: str, goal: str) -> str:
     return f"{key} is a part of {goal}, which was dropped, so a person decides."
 
 
-def goal_step(goal: str, approvers: Sequence[str]) -> str:
+def how_to_release_parts(goal: str, approvers: Sequence[str]) -> str:
     start = f"That may change the open parts of {goal}, so each is now merged only after a yes."
     if not approvers:
         return start
@@ -315,19 +319,20 @@ def work_taken_out(landing: Landing, files: str) -> str:
 
 def claim_again(landing: Landing) -> str:
     """Tell the agent how to call its unmerged work finished again."""
-    if not landing.claims:
+    if not landing.claimed_states:
         return (
             f"Your branch is not merged yet. If it is finished as it is now, call `{FINISH}` "
             "again, which merges it. If it must not be merged, say so."
         )
     return (
-        f"Your work on {', '.join(landing.claims)} is not merged yet. If it is finished as it is "
-        f"now, after all that you have read, set the state to {_claimed_state(landing)} again. "
+        f"Your work on {', '.join(landing.claimed_states)} is not merged yet. "
+        "If it is finished as it is now, after all that you have read, "
+        f"set the state to {_claimed_state(landing)} again. "
         "If it is not, or must not be merged, set it to doing."
     )
 
 
-def not_offered(key: str) -> str:
+def not_claimed_yet(key: str) -> str:
     return (
         f"Your work on {key} is not merged yet. The state done or review may merge it. "
         "If it is finished and need not wait, set it to done. If it is not, or must not be merged "
@@ -337,13 +342,15 @@ def not_offered(key: str) -> str:
 
 def with_claim_rule(text: str, landing: Landing, merge: str, automerge: str) -> str:
     """Add to a message that sends work back how to call a new commit finished, if that matters."""
-    if landing.claims or landing.needs_claim:
-        how = f"set {', '.join(landing.claims or landing.keys)} to {_claimed_state(landing)}"
+    if landing.claimed_states or landing.needs_claim:
+        how = (
+            f"set {', '.join(landing.claimed_states or landing.keys)} to {_claimed_state(landing)}"
+        )
     elif merge == "auto" or automerge:
         how = f"call `{FINISH}`"
     else:
         return text
-    may_merge = (automerge or merge == "auto") and not landing.needs_yes(automerge)
+    may_merge = (automerge or merge == "auto") and not landing.needs_approval(automerge)
     result = "; that may merge it" if may_merge else ""
     return (
         f"{text}\nA new commit counts as finished only if you {how} before your next answer"
@@ -352,40 +359,42 @@ def with_claim_rule(text: str, landing: Landing, merge: str, automerge: str) -> 
 
 
 def _claimed_state(landing: Landing) -> str:
-    return "review" if "review" in landing.claims.values() else "done"
+    return "review" if "review" in landing.claimed_states.values() else "done"
 
 
-def for_agent(found: Finding, base: str, *, in_turn: bool, is_rebased: bool = False) -> str:
+def failure_for_agent(
+    check_result: CheckResult, base: str, *, in_turn: bool, is_rebased: bool = False
+) -> str:
     """Return the message that gives a failed check to the agent. It ends with `advice_for`.
 
     In a turn, the check's output is fenced here as data. A message that wakes the agent is fenced
     later.
     """
-    facts = f"{found.text}\n{found.output}".strip()
-    advice = advice_for(found, base, is_rebased=is_rebased)
+    facts = f"{check_result.text}\n{check_result.output}".strip()
+    advice = advice_for(check_result, base, is_rebased=is_rebased)
     if in_turn:
         return f"{NOT_POSTED}\n{as_data(facts)}\n{advice}"
     return f"Your work was not merged.\n{facts}\n{advice}"
 
 
-def advice_for(found: Finding, base: str, *, is_rebased: bool) -> str:
+def advice_for(check_result: CheckResult, base: str, *, is_rebased: bool) -> str:
     how = "Mend it"
-    if found.reason == "conflict" and is_rebased:
+    if check_result.reason == "conflict" and is_rebased:
         how = f"Your next push needs `force`. Run `git rebase origin/{base}`, resolve the conflict"
-    elif found.reason == "conflict":
+    elif check_result.reason == "conflict":
         how = f"Run `git merge origin/{base}`, resolve the conflict"
-    elif found.reason == "base":
+    elif check_result.reason == "base":
         how = f"Leave the failure of {base} alone unless it is your task. If it is, mend it"
-    return BACK.format(how=how)
+    return FIX_AND_PUSH.format(how=how)
 
 
-def for_person(found: Finding, seat: str, question: str = "") -> str:
+def failure_for_person(check_result: CheckResult, seat: str, question: str = "") -> str:
     """Return the question to a person about a failed check, with the end of its output."""
-    output = found.output
-    if len(output) > QUESTION_CHARS:
-        output = f"[cut; `crewlet work show` has more]\n{output[-QUESTION_CHARS:]}"
-    facts = code_block(f"{found.text}\n\n{output}".strip())
-    if found.reason == "base" and not found.on_forge:
+    output = check_result.output
+    if len(output) > MAX_OUTPUT_CHARS:
+        output = f"[cut; `crewlet work show` has more]\n{output[-MAX_OUTPUT_CHARS:]}"
+    facts = code_block(f"{check_result.text}\n\n{output}".strip())
+    if check_result.reason == "base" and not check_result.on_forge:
         facts += (
             "\nIf the check passes in your shell, run `crewlet doctor`. The cause may be the "
             "sandbox, or the path of crewlet's data folder."
@@ -394,10 +403,10 @@ def for_person(found: Finding, seat: str, question: str = "") -> str:
     return f"{question}\n{facts}"
 
 
-def no_answer_needed(found: Finding) -> str:
-    if found.reported == "passed":
-        return f"No answer is needed now: {found.head[:7]} has passed the check."
-    return f"No answer is needed now.\n{code_block(found.text)}"
+def no_answer_needed(check_result: CheckResult) -> str:
+    if check_result.reported == "passed":
+        return f"No answer is needed now: {check_result.head[:7]} has passed the check."
+    return f"No answer is needed now.\n{code_block(check_result.text)}"
 
 
 def sent_back(verdict: Verdict) -> list[str]:
@@ -406,7 +415,9 @@ def sent_back(verdict: Verdict) -> list[str]:
     NUL characters are removed, because the tracker refuses them.
     """
     text = verdict.text.replace("\x00", "")
-    pieces = [text[at : at + COMMENT_CHARS] for at in range(0, len(text) or 1, COMMENT_CHARS)]
+    pieces = [
+        text[at : at + MAX_COMMENT_CHARS] for at in range(0, len(text) or 1, MAX_COMMENT_CHARS)
+    ]
     comments = []
     for number, piece in enumerate(pieces, 1):
         part = f" ({number} of {len(pieces)})" if len(pieces) > 1 else ""
@@ -519,21 +530,21 @@ def for_reviewer(landing: Landing, asked: AgentReview, comment: int) -> str:
     )
 
 
-def rejected(opinion: AgentReview) -> str:
+def rejected(review: AgentReview) -> str:
     return (
-        f"Your work was not merged. {opinion.by} reviewed {opinion.commit[:7]} and sent it back:\n"
-        f"{opinion.reason}\n\n{AFTER_REVIEW}"
+        f"Your work was not merged. {review.by} reviewed {review.commit[:7]} and sent it back:\n"
+        f"{review.reason}\n\n{AFTER_REVIEW}"
     )
 
 
-def opinion_of(opinion: AgentReview) -> str:
+def review_verdict(review: AgentReview) -> str:
     """State a review's verdict. Its reason is cut short, as the item has all of it."""
-    reason = one_line(opinion.reason, 300)
-    if opinion.verdict == "yes":
-        return f'{opinion.by} has approved it: "{reason}"'
-    if opinion.verdict == "no":
-        return f'{opinion.by} has not approved it, so a person decides: "{reason}"'
-    return f"{opinion.reviewer} has given no verdict, so it waits for a person's review."
+    reason = one_line(review.reason, 300)
+    if review.verdict == "yes":
+        return f'{review.by} has approved it: "{reason}"'
+    if review.verdict == "no":
+        return f'{review.by} has not approved it, so a person decides: "{reason}"'
+    return f"{review.reviewer} has given no verdict, so it waits for a person's review."
 
 
 def reviews_only_items(reviewer: str) -> str:

@@ -9,8 +9,14 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.inputs import Answered, MovedBack, TakingBack
-from crewlet.features.landing.checks.machine.landing import ENDED, Hold, Landing, Move, SetState
+from crewlet.features.landing.checks.machine.inputs import Answered, MovedBack, MovedBackInTurn
+from crewlet.features.landing.checks.machine.landing import (
+    ENDED_STATES,
+    Hold,
+    Landing,
+    Move,
+    SetState,
+)
 from crewlet.features.landing.checks.machine.transitions import (
     held,
     requiring_approval,
@@ -22,7 +28,7 @@ from crewlet.features.landing.checks.machine.transitions import (
 )
 
 
-def note_own_move(landing: Landing, input: TakingBack) -> Landing:
+def note_own_move(landing: Landing, input: MovedBackInTurn) -> Landing:
     """Note that the agent's running turn has moved its own item back.
 
     For now that only holds the merge, because the same turn may claim the item again. Moves that
@@ -37,9 +43,9 @@ def note_own_move(landing: Landing, input: TakingBack) -> Landing:
 
 def confirm_own_moves(landing: Landing, input: Answered) -> Landing:
     """Make the agent's own moves final, except those whose item the same turn has claimed again."""
-    reclaimed_keys = {item.key for item in input.items if item.claim}
+    reclaimed_keys = {item.key for item in input.items if item.claimed_state}
     for move in landing.moves:
-        if move.turn_key != input.source.turn_key or move.key not in reclaimed_keys:
+        if move.turn_key != input.last_turn.turn_key or move.key not in reclaimed_keys:
             landing = apply_move_back(landing, MovedBack(move))
         elif landing.state in ("waiting", "submitted"):
             landing = with_effects(landing, SetState(move.key, "review"))
@@ -54,28 +60,32 @@ def apply_move_back(landing: Landing, input: MovedBack) -> Landing:
     stop = Act(effect="stop", by="", at=move.at)
     if landing.state == "withdrawn" and landing.pull is not None:  # a person has reopened the item
         return with_act(landing, stop)
-    if landing.state in ENDED:
+    if landing.state in ENDED_STATES:
         return landing
     is_already_recorded = landing.refused_at is not None and move.at <= landing.refused_at
-    if is_already_recorded and not landing.claim:
+    if is_already_recorded and not landing.claimed_commit:
         return landing
-    if landing.has_yes_since(move.at):
-        return with_act(replace(landing, claim=""), stop)
+    if landing.has_approval_since(move.at):
+        return with_act(replace(landing, claimed_commit=""), stop)
     landing = with_act(
-        replace(landing, claim=""), replace(stop, by="" if move.by == landing.seat else move.by)
+        replace(landing, claimed_commit=""),
+        replace(stop, by="" if move.by == landing.seat else move.by),
     )
     # A person's move is an objection that their `automerge` can end. After an agent's, only a yes
     # merges the work.
     require_person = suspending_auto_merge if move.is_persons else requiring_approval
-    if landing.yes is not None:
+    if landing.approval is not None:
         landing = replace(
-            require_person(landing, sentences.moved_after_yes(move, landing.yes.by)), yes=None
+            require_person(landing, sentences.moved_after_approval(move, landing.approval.by)),
+            approval=None,
         )
-    elif move.key in landing.claims:
+    elif move.key in landing.claimed_states:
         landing = require_person(landing, sentences.STOPPED)
     elif landing.has_pull and not move.is_persons:
         landing = requiring_approval(landing, sentences.STOPPED)
-    items = tuple(replace(one, claim="") if one.key == move.key else one for one in landing.items)
+    items = tuple(
+        replace(one, claimed_state="") if one.key == move.key else one for one in landing.items
+    )
     return _halt_merge(replace(landing, items=items), move)
 
 
@@ -83,11 +93,11 @@ def _halt_merge(landing: Landing, move: Move) -> Landing:
     """Take the work off the way to its merge, after one of its items was moved back."""
     if landing.state in ("pushed", "failed", "declined"):
         return landing
-    if landing.claims or landing.check is None:
+    if landing.claimed_states or landing.check is None:
         # The lander then asks a person about the other items.
         return held(landing, Hold("check", "its check"))
     return with_check(
-        with_state(landing, "passed"), landing.check.held_by(sentences.moved_back(move))
+        with_state(landing, "passed"), landing.check.with_obstacle(sentences.moved_back(move))
     )
 
 
@@ -97,5 +107,7 @@ def note_deleted_branch(landing: Landing, *, is_deleted: bool) -> Landing:
     Git does not say when it was deleted, so any claim or yes so far may be older.
     """
     if is_deleted and not landing.is_deleted:
-        landing = replace(landing, claim="", yes=None, needs_person=sentences.BRANCH_DELETED)
+        landing = replace(
+            landing, claimed_commit="", approval=None, why_needs_person=sentences.BRANCH_DELETED
+        )
     return replace(landing, is_deleted=is_deleted)

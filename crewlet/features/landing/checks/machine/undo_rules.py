@@ -21,13 +21,13 @@ from crewlet.features.landing.checks.machine.transitions import (
     approved,
     on_item,
     requiring_approval,
+    with_approval,
     with_effects,
     with_new_work,
     with_state,
     with_verdict,
-    with_yes,
 )
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.turns.contract.branch import listed
 from crewlet.turns.runs.state_machine import Origin
 
@@ -41,9 +41,9 @@ def reverted(landing: Landing, input: inputs.Reverted) -> Landing:
     """Take the node's revert as the landing's work. It goes on once it has an item."""
     if landing.head and not may_start_again(landing):
         raise inputs.Stale(f"the work is {landing.state}")
-    source = replace(landing.source, began=input.undo.at, is_trusted=True)
+    last_turn = replace(landing.last_turn, began=input.undo.at, is_trusted=True)
     landing = replace(
-        landing, undo=input.undo, base=input.base, starts=(input.start,), source=source
+        landing, undo=input.undo, base=input.base, starts=(input.start,), last_turn=last_turn
     )
     landing = with_effects(with_new_work(landing, input.work), RecordUndo())
     return (
@@ -59,11 +59,11 @@ def filed(landing: Landing, input: inputs.UndoFiled) -> Landing:
         return landing
     origin = on_item(Origin(turn_id=landing.id), input.item.key)
     conversation = origin.conversation_identity
-    source = LastTurn(
+    last_turn = LastTurn(
         origin=origin, conversation=conversation, began=landing.undo.at, is_trusted=True
     )
     return _approve_or_ask(
-        replace(landing, items=(input.item,), made_for=input.item.id, source=source)
+        replace(landing, items=(input.item,), made_for_item=input.item.id, last_turn=last_turn)
     )
 
 
@@ -75,15 +75,17 @@ def _approve_or_ask(landing: Landing) -> Landing:
         # A conflict between a change and a deletion leaves no markers, so the check may pass.
         files = listed(undo.conflicts)
         text = f"{CHECK_FAILED}: the revert has a conflict with {landing.base}: {files}."
-        found = Finding(verdict="failed", head=landing.head, text=text, reason="conflict")
+        check_result = CheckResult(
+            verdict="failed", head=landing.head, text=text, reason="conflict"
+        )
         landing = replace(
             with_state(requiring_approval(landing, sentences.HAD_CONFLICT), "failed"),
-            mender="person",
+            fixer="person",
         )
-        return with_effects(with_verdict(landing, found), AskForHelp())
+        return with_effects(with_verdict(landing, check_result), AskForHelp())
     # The command has shown no words on the revert's own item, so any that are there still count.
-    yes = Act(effect="yes", by=undo.by, at=undo.at, commit=landing.head, shown=())
-    landing = with_yes(replace(landing, claim=landing.head), yes)
+    approval = Act(effect="yes", by=undo.by, at=undo.at, commit=landing.head, shown_act_ids=())
+    landing = with_approval(replace(landing, claimed_commit=landing.head), approval)
     return approved(landing, sentences.said_yes(landing), in_turn=False)
 
 

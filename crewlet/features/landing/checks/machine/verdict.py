@@ -1,4 +1,4 @@
-"""`Finding` is the result of checking a branch; `CheckNote` is what a turn remembers of that.
+"""`CheckResult` is the result of checking a branch; `CheckNote` is what a turn remembers of that.
 
 The note is kept in the conversation's log. So a turn that continues after a crash knows what it has
 called finished, and how often the check has sent it back. No I/O.
@@ -34,7 +34,7 @@ class Quote(Struct, frozen=True):
     more: int = 0
 
 
-class Finding(Struct, frozen=True, kw_only=True):
+class CheckResult(Struct, frozen=True, kw_only=True):
     """The result of checking the branch at the commit `head`.
 
     - `text` says it in a line for people, and `output` is what the check printed.
@@ -76,56 +76,59 @@ class Finding(Struct, frozen=True, kw_only=True):
         """The verdict to show. A skipped check is stored as `passed`, but shown as not checked."""
         return NOT_CHECKED if self.skipped and self.verdict == "passed" else self.verdict
 
-    def held_by(self, obstacle: str) -> Finding:
+    def with_obstacle(self, obstacle: str) -> CheckResult:
         """Return the finding with this reason for not merging, in place of any earlier one."""
         bare = structs.replace(self, text=self.text.removesuffix(self.obstacle).strip())
-        return structs.replace(bare.adding(obstacle), obstacle=obstacle)
+        return structs.replace(bare.with_sentence(obstacle), obstacle=obstacle)
 
     @property
     def outcome(self) -> str:
         """`text` without the reasons for which the work waits."""
-        return " ".join(self.held_by("").text.replace(self.doubt, "").split())
+        return " ".join(self.with_obstacle("").text.replace(self.doubt, "").split())
 
-    def merged(self, base_name: str, commit: str) -> Finding:
+    def merged(self, base_name: str, commit: str) -> CheckResult:
         """Return the finding after its merge as `commit`, without the reasons for waiting."""
         text = f"{self.outcome} Merged into {base_name} as {commit[:7]}.".strip()
         return structs.replace(
             self, verdict="merged", merge=commit, text=text, obstacle="", doubt="", quotes=()
         )
 
-    def adding(self, sentence: str) -> Finding:
+    def with_sentence(self, sentence: str) -> CheckResult:
         return structs.replace(self, text=f"{self.text} {sentence}".strip())
+
+
+CheckResult.__name__ = "Finding"  # clients know its schema by this name from the OpenAPI document
 
 
 class CheckNote(Struct, kw_only=True, omit_defaults=True):
     """What one turn remembers of its claims and checks. The turn began at the log's row `start`.
 
     - `claims` has the state that the agent has asked for, by item.
-    - `heard` has how much the agent had read of each item when it made that claim.
+    - `progress_at_claim` has how much the agent had read of each item when it made that claim.
     - `taken_back` are the items that it has moved back since.
-    - `sent_back` counts the failures that it was sent, and `found` is the last.
+    - `sent_back` counts the failures that it was sent, and `last_result` is the last.
     - `conflicts` has the commits of the base with which it had a conflict.
     - `reminded`: the node has asked it to claim again.
-    - `needs_person` says why a person must approve. It outlasts the turn, and counts until the
-      branch has a landing (`has_row`).
+    - `why_needs_person` says why a person must approve. It outlasts the turn, and counts until the
+      branch has a landing (`has_landing`).
     """
 
     start: int = 0
     claims: dict[str, str] = field(default_factory=dict)
-    heard: dict[str, tuple[int, ...]] = field(default_factory=dict)
+    progress_at_claim: dict[str, tuple[int, ...]] = field(default_factory=dict, name="heard")
     taken_back: set[str] = field(default_factory=set)
     set_back: set[str] = field(default_factory=set)
     """Those of `taken_back` that this very turn had claimed."""
     sent_back: int = 0
-    found: Finding | None = None
+    last_result: CheckResult | None = field(default=None, name="found")
     conflicts: list[str] = field(default_factory=list)
     is_answered: bool = False
     """An answer has followed the last claim, so that claim is for no later commit."""
     reminded: bool = False
     loss: str = ""
     """The loss of edits for which the turn's claims have been ended."""
-    needs_person: str = ""
-    has_row: bool = False
+    why_needs_person: str = field(default="", name="needs_person")
+    has_landing: bool = field(default=False, name="has_row")
 
     @classmethod
     def of(cls, log: ConversationLog) -> CheckNote:
@@ -133,9 +136,11 @@ class CheckNote(Struct, kw_only=True, omit_defaults=True):
         noted = msgspec.json.decode(log.note(NOTE) or "{}", type=cls)
         if noted.start == log.start:
             return noted
-        was_merged = noted.found is not None and noted.found.verdict == "merged"
-        needs_person = "" if was_merged else noted.needs_person
-        return cls(start=log.start, needs_person=needs_person, has_row=noted.has_row)
+        was_merged = noted.last_result is not None and noted.last_result.verdict == "merged"
+        why_needs_person = "" if was_merged else noted.why_needs_person
+        return cls(
+            start=log.start, why_needs_person=why_needs_person, has_landing=noted.has_landing
+        )
 
     def row(self) -> Note:
         return Note(key=NOTE, text=msgspec.json.encode(self).decode())

@@ -16,7 +16,7 @@ from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.landing import PAUSED, Landing
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.branch import MergeRecord
@@ -35,7 +35,7 @@ class MergesByHand:
         self._controller = controller
         self._compared: set[tuple[str, str]] = set()
 
-    async def look(self) -> None:
+    async def record_merges(self) -> None:
         """Record each waiting branch that its base now contains as merged.
 
         One fetch serves all branches of the seat. Raises as `LandingController` and `Repository`.
@@ -57,7 +57,7 @@ class MergesByHand:
             if is_new and (merged := await _merged(repository, landing, base)):
                 tip = refs.get(HEADS + landing.branch, landing.head)
                 if tip != landing.head and not await repository.contains(base, tip):
-                    merged = merged.adding(sentences.came_late(tip, landing.branch))
+                    merged = merged.with_sentence(sentences.came_late(tip, landing.branch))
                 await self._record(landing, merged)
             else:
                 compared.add((landing.head, base))
@@ -70,14 +70,14 @@ class MergesByHand:
         """
         turns = self._controller.host.turns.all_of(landing.seat)
         if landing.has_pull or any(
-            turn.conversation == landing.source.conversation for turn in turns
+            turn.conversation == landing.last_turn.conversation for turn in turns
         ):
             return False
         return landing.state in _WAITING or (
             landing.hold is not None and landing.hold.code == PAUSED
         )
 
-    async def _record(self, landing: Landing, merged: Finding) -> None:
+    async def _record(self, landing: Landing, merged: CheckResult) -> None:
         """Store the merge, unless the landing has changed since it was read."""
         async with self._controller.locked(landing) as apply:
             if self._controller.landings.get(landing.id) == landing:
@@ -99,7 +99,7 @@ async def is_merged_or_deleted(host: Host, landing: Landing) -> bool:
     return False
 
 
-async def _merged(repository: Repository, landing: Landing, base: str) -> Finding | None:
+async def _merged(repository: Repository, landing: Landing, base: str) -> CheckResult | None:
     """Return the verdict `merged` if the commit `base` has the work, merged or squashed."""
     if landing.check is None or base in ("", landing.check.base):
         return None
@@ -109,7 +109,7 @@ async def _merged(repository: Repository, landing: Landing, base: str) -> Findin
     return await squashed(repository, landing, base)
 
 
-async def squashed(repository: Repository, landing: Landing, base: str) -> Finding | None:
+async def squashed(repository: Repository, landing: Landing, base: str) -> CheckResult | None:
     """Return the verdict `merged` if `base` has the work in other commits, as after a squash."""
     if landing.check is None or base == landing.check.base:
         return None

@@ -20,7 +20,7 @@ from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import StoreUnavailable
 from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.machine import rules
-from crewlet.features.landing.checks.machine.inputs import Input, Moved, Stale
+from crewlet.features.landing.checks.machine.inputs import Input, Reassigned, Stale
 from crewlet.features.landing.checks.machine.landing import NEVER, Landing, new_landing
 from crewlet.features.landing.checks.machine.transitions import timestamped
 from crewlet.features.landing.checks.merging.base_lock import BaseLock, BaseLocks
@@ -99,7 +99,7 @@ class LandingController:
     async def load(self) -> None:
         """Read the seat's open landings from the store into `landings`."""
         await self.ready()
-        for id in await self.store.listed(self.seat):
+        for id in await self.store.open_ids(self.seat):
             async with self._lock(id):
                 with suppress(UnreadableRow):  # it stays listed, and each input for it fails
                     landing = await self.store.get(id)
@@ -136,7 +136,7 @@ class LandingController:
         if stored is None and default.changed_at != NEVER:  # it was stored once, and is gone
             await self._drop_from_open(default.id)
             raise Stale("its item was purged")
-        if stored is not None and stored.seat != self.seat and not isinstance(input, Moved):
+        if stored is not None and stored.seat != self.seat and not isinstance(input, Reassigned):
             await self._drop_from_open(stored.id)
             raise Stale(f"{stored.seat} has the branch {stored.branch} now")
         if stored is not None and stored.effects:

@@ -33,7 +33,7 @@ from crewlet.features.landing.checks.machine.landing import (
     SetState,
     Wake,
 )
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.features.landing.checks.people import requests, undone
 from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.landing.checks.recording.messages import person_named
@@ -55,9 +55,9 @@ log = structlog.get_logger(__name__)
 def items_of(host: Host, landing: Landing) -> ItemWriter:
     """Return a writer that changes items as the landing's seat, in the name of its last turn."""
     # A write without a turn counts as a person's.
-    turn_id = landing.source.origin.turn_id or landing.id
+    turn_id = landing.last_turn.origin.turn_id or landing.id
     return ItemWriter(
-        host.state_logs, landing.seat, turn_id, outsider=not landing.source.is_trusted
+        host.state_logs, landing.seat, turn_id, outsider=not landing.last_turn.is_trusted
     )
 
 
@@ -68,7 +68,9 @@ async def carry_out(host: Host, landing: Landing, effect: Effect, fence: Fence |
         case Ask():
             await requests.ask(host, landing, fence)
         case EndRequest(run_id=run_id):
-            await requests.end(host, landing.seat, run_id, is_taken=run_id == landing.answered)
+            await requests.end(
+                host, landing.seat, run_id, is_applied=run_id == landing.answered_request
+            )
         case Wake(verdict=verdict, text=text, advice=advice):
             await requests.wake(host, landing, verdict, text, advice)
         case AskForHelp(is_repeated=is_repeated):
@@ -77,15 +79,15 @@ async def carry_out(host: Host, landing: Landing, effect: Effect, fence: Fence |
             heading = sentences.not_undone(
                 landing, has_agent=host.is_agent_or_program(landing.seat)
             )
-            text = sentences.for_person(landing.check, landing.seat, heading)
+            text = sentences.failure_for_person(landing.check, landing.seat, heading)
             for key in landing.keys:
                 if not (is_repeated and await items.has_asked(key)):
                     await items.ask(key, person, text, _op_id(landing, key, text))
-        case AskReviewer(opinion=asked):
+        case AskReviewer(review=asked):
             text = sentences.please_review(landing)
             question = {"ask": asked.reviewer, "options": options_for(asked.commit)}
             await items.comment(_op_id(landing, text), key=asked.key, text=text, **question)
-        case EndReview(opinion=asked):
+        case EndReview(review=asked):
             await items.close_question(asked.key, sentences.REVIEW_ENDED, only=asked.reviewer)
         case CloseQuestion(text=text):
             reviewer = landing.open_review.reviewer if landing.open_review else ""
@@ -99,12 +101,12 @@ async def carry_out(host: Host, landing: Landing, effect: Effect, fence: Fence |
             await items.comment(_op_id(landing, key, text), key=key, text=text)
         case Post(text=text):
             await _post(host, landing, text)
-        case Record(found=found):
-            await _record(host, landing, found)
+        case Record(check_result=result):
+            await _record(host, landing, result)
         case RecordUndo():
             assert landing.undo is not None
             by = person_named(host.company(), landing.undo.by)
-            await undone.note_undo(
+            await undone.record_undo_request(
                 host, landing.undo.targets, by, landing.undo.reason, landing.head
             )
         case _:
@@ -118,7 +120,7 @@ def _op_id(landing: Landing, *parts: str) -> str:
 
 async def _post(host: Host, landing: Landing, text: str) -> None:
     """Post in the conversation that the work came from. Raises StoreUnavailable to be retried."""
-    origin = landing.source.origin
+    origin = landing.last_turn.origin
     poster = host.use(Poster)
     conversation = origin.conversation_identity
     if not poster.can_post(landing.seat, conversation):
@@ -133,51 +135,51 @@ async def _post(host: Host, landing: Landing, text: str) -> None:
         log.warning("verdict_not_posted", seat=landing.seat, reason=sent.reason)
 
 
-async def _record(host: Host, landing: Landing, found: Finding) -> None:
+async def _record(host: Host, landing: Landing, result: CheckResult) -> None:
     """Record a verdict as the event `work_checked`, and update the inbox for work without items."""
-    if found.verdict == "merged":
+    if result.verdict == "merged":
         await LandingStore(host.store).add_merge(landing)
         await undone.after_merge(host, landing)
-    origin = landing.source.origin
+    origin = landing.last_turn.origin
     body = WorkChecked(
         agent_role=landing.seat,
         turn_id=origin.turn_id,
         conversation_key=origin.conversation_identity,
-        verdict=found.reported,
-        commit=found.merge or found.head,
+        verdict=result.reported,
+        commit=result.merge or result.head,
         items=landing.keys,
-        sent_back=landing.source.sent_back,
-        head=found.head,
-        reason=found.reason,
-        text=found.text,
+        sent_back=landing.last_turn.sent_back,
+        head=result.head,
+        reason=result.reason,
+        text=result.text,
     )
-    id = derived_id(landing.id, landing.source.turn_key, found.verdict, found.text)
+    id = derived_id(landing.id, landing.last_turn.turn_key, result.verdict, result.text)
     trace = Trace.joined(origin.traceparent)
     await host.queue.record(
         Event.new(body.TYPE, id=id, at=landing.changed_at, trace=trace, body=body)
     )
     if not origin.conversation_identity.startswith(f"{TRACKER}:") or not landing.items:
-        await _update_inbox(UnfinishedStore(host.store), landing, found, trace)
+        await _update_inbox(UnfinishedStore(host.store), landing, result, trace)
 
 
 async def _update_inbox(
-    store: UnfinishedStore, landing: Landing, found: Finding, trace: Trace
+    store: UnfinishedStore, landing: Landing, result: CheckResult, trace: Trace
 ) -> None:
     """List a failed check in people's inbox, or take it off once the branch is mended.
 
     This is only for work without an item. Work on an item asks a person there instead.
     """
-    origin = landing.source.origin
-    is_reverted = found.verdict == "unchanged" and not landing.work.files
-    if found.verdict in ("passed", "merged") or is_reverted:
+    origin = landing.last_turn.origin
+    is_reverted = result.verdict == "unchanged" and not landing.work.files
+    if result.verdict in ("passed", "merged") or is_reverted:
         await store.mend(landing.seat, landing.branch, "check_failed")
-    elif found.verdict == "failed" and landing.mender == "person" and not landing.items:
+    elif result.verdict == "failed" and landing.fixer == "person" and not landing.items:
         task = UnfinishedTask(
             turn_id=origin.turn_id,
             at=landing.changed_at,
             how="check_failed",
             start=await store.start_of(landing.seat, trace, origin.conversation_identity),
-            reason=reason_of(found.text),
+            reason=reason_of(result.text),
             branch=landing.branch,
         )
         await store.add(landing.seat, task)

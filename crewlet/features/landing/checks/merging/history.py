@@ -8,7 +8,7 @@ from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.reverting import span_of
 from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.undo import Span, Target
-from crewlet.features.landing.checks.storage.landings import KEPT, LandingStore
+from crewlet.features.landing.checks.storage.landings import RETENTION, LandingStore
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.branch import MergeRecord
 
@@ -31,12 +31,14 @@ async def merges_of(host: Host, items: Sequence[Item]) -> list[Merge]:
     found: list[Merge] = []
     log: list[Landing] | None = None
     for item in items:
-        for landing in reversed([*await store.of_item(item.id), *await store.help_for(item.key)]):
-            if landing.made_for == item.id and not (landing.chat or landing.helps):
+        for landing in reversed(
+            [*await store.of_item(item.id), *await store.delegated_from(item.key)]
+        ):
+            if landing.made_for_item == item.id and not (landing.chat or landing.delegated_from):
                 found += (Merge(record, landing, (item,)) for record in landing.merges)
             elif landing.merges:  # its earlier merges may have been for other items
                 now = host.clock.now()
-                log = await store.merged_since(now - KEPT, now) if log is None else log
+                log = await store.merged_since(now - RETENTION, now) if log is None else log
                 found += (
                     last_merge(x, item) for x in log if x.id == landing.id and _is_for(x, item)
                 )
@@ -57,7 +59,7 @@ def last_merge(landing: Landing, *items: Item) -> Merge:
 
 
 def _is_for(landing: Landing, item: Item) -> bool:
-    return landing.helps == item.key or any(one.id == item.id for one in landing.items)
+    return landing.delegated_from == item.key or any(one.id == item.id for one in landing.items)
 
 
 async def change_of(repository: Repository, merge: Merge, base: str) -> Span | None:

@@ -18,12 +18,12 @@ from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed, git
 from crewlet.agents.workspaces.service import origin_of
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.checks.git.own_work import own_work
+from crewlet.features.landing.checks.git.own_work import replay_if_needed
 from crewlet.features.landing.checks.git.pushing import land
 from crewlet.features.landing.checks.git.refusals import refusal_of
 from crewlet.features.landing.checks.git.repositories import canonical_url, is_same_repo
+from crewlet.features.landing.checks.git.runner import CheckRun, CheckRunner, Tips, quoted_command
 from crewlet.features.landing.checks.git.same_change import is_among
-from crewlet.features.landing.checks.git.trial import CheckRunner, Ran, Tips, named
 from crewlet.features.landing.checks.git.work import work_on
 from crewlet.features.landing.checks.judging.judge import Judge
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
@@ -33,7 +33,7 @@ from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.transitions import refused_commits
-from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.features.landing.checks.machine.verdict import CheckResult, one_line
 from crewlet.features.landing.checks.merging.controller import Apply, LandingController
 from crewlet.features.landing.checks.merging.moves import moves_of
 from crewlet.features.landing.checks.people.holds import HoldFinder
@@ -68,7 +68,7 @@ class Merger:
         *,
         in_turn: bool,
         report: Callable[[str], None],
-        on_ran: Callable[[Ran], Awaitable[None]] = _ignore,
+        on_ran: Callable[[CheckRun], Awaitable[None]] = _ignore,
         confirm: Callable[[], Awaitable[None]] = _ignore,
     ) -> None:
         self.landing = landing
@@ -97,12 +97,12 @@ class Merger:
         return self._runner
 
     @property
-    def _is_decided(self) -> bool:
+    def _has_direct_approval(self) -> bool:
         """Whether a person's yes makes it needless to look for findings in the change.
 
         A yes by review does not: if the review is dismissed, `auto` needs the findings.
         """
-        return self.landing.yes is not None and self.landing.yes.review is None
+        return self.landing.approval is not None and self.landing.approval.review is None
 
     async def apply(self, given: inputs.Input) -> None:
         self.landing = await self._controller.apply(self.landing, given)
@@ -125,7 +125,7 @@ class Merger:
         )
         return await work_on(branch, self.landing.seat, repository)
 
-    async def attempt(self, tips: Tips, earlier: Finding | None) -> Finding:
+    async def attempt(self, tips: Tips, earlier: CheckResult | None) -> CheckResult:
         """Check the head, and merge it if the rules allow. Return the verdict.
 
         Each verdict but a failure is stored in the landing. The caller stores a failure, because it
@@ -133,11 +133,11 @@ class Merger:
         """
         is_queued = self.landing.state == "approved" and not self._in_turn
         if not is_queued:  # check before joining the base's queue, so that a hang blocks no other
-            found = await self.check(tips, earlier)
+            result = await self.check(tips, earlier)
             async with self._controller.locked(self.landing) as apply:
-                found = await self._conclude(found, apply)
-            if not self._may_land(found):
-                return found
+                result = await self._apply_result(result, apply)
+            if not self._may_land(result):
+                return result
         base = self._controller.bases[canonical_url(self._host, self.landing.repo), tips.base_name]
         if base.holder:  # the name of another branch that is being merged into this base
             self._report(f"waits for the merge of {base.holder} into {tips.base_name}")
@@ -146,7 +146,7 @@ class Merger:
         ):
             return await self._land()
 
-    async def check(self, tips: Tips, earlier: Finding | None) -> Finding:
+    async def check(self, tips: Tips, earlier: CheckResult | None) -> CheckResult:
         """Return the verdict on the tips. An `earlier` pass is reused while it holds.
 
         The branch may first be rewritten, so that it has only the seat's own work
@@ -155,33 +155,35 @@ class Merger:
         tips = self._at_head(tips)  # the node may have rebased the head since the fetch
         settings = settings_of(self.runner.spec)
         now = self._host.clock.now()
-        is_valid = earlier and retries.still_holds(earlier, tips.head, tips.base, settings, now)
+        is_valid = earlier and retries.is_pass_still_valid(
+            earlier, tips.head, tips.base, settings, now
+        )
         # Once the yes has ended, `automerge` needs the findings that a check under it has skipped.
-        is_valid = is_valid and earlier and (self._is_decided or not earlier.under_yes)
-        if earlier and is_valid and await self._has(earlier):
-            return earlier.held_by("")
+        is_valid = is_valid and earlier and (self._has_direct_approval or not earlier.under_yes)
+        if earlier and is_valid and await self._has_tested_commit(earlier):
+            return earlier.with_obstacle("")
         if merged := await self._if_merged(tips):
             return merged
-        own = await own_work(self.runner, tips, self.landing, self._controller.check_fence)
+        own = await replay_if_needed(self.runner, tips, self.landing, self._controller.check_fence)
         if own.tips.head != tips.head:
             work = await self.work_at(own.tips, self.landing.work.unpushed)
             starts = (*self.landing.starts, tips.base)
-            await self.apply(inputs.Replayed(tips.head, work, starts, own.needs_person))
+            await self.apply(inputs.Replayed(tips.head, work, starts, own.why_needs_person))
         if own.verdict is not None:
-            return replace(own.verdict.adding(own.note), base=tips.base, at=now)
-        found = (await self._run_check(own.tips, earlier)).adding(own.note)
-        if found.verdict != "passed" or found.under_yes:
-            return found
-        return replace(found.adding(own.doubt), doubt=found.doubt or own.doubt)
+            return replace(own.verdict.with_sentence(own.note), base=tips.base, at=now)
+        result = (await self._run_check(own.tips, earlier)).with_sentence(own.note)
+        if result.verdict != "passed" or result.under_yes:
+            return result
+        return replace(result.with_sentence(own.finding), doubt=result.doubt or own.finding)
 
-    async def _run_check(self, tips: Tips, earlier: Finding | None) -> Finding:
+    async def _run_check(self, tips: Tips, earlier: CheckResult | None) -> CheckResult:
         """Have the `Judge` check the tips, and add the base, the settings and the time taken."""
         runner = self.runner
         settings = settings_of(runner.spec)
         now = self._host.clock.now()
-        self._report(f"runs the check {named(runner.spec.check)}")
+        self._report(f"runs the check {quoted_command(runner.spec.check)}")
         start = next(filter(None, self.landing.starts), "")
-        is_approved = self._is_decided
+        is_approved = self._has_direct_approval
         judge = Judge(
             runner,
             runner.spec,
@@ -190,15 +192,17 @@ class Merger:
             start=start,
             undone=() if is_approved or not runner.spec.merges else await self._undone_elsewhere(),
         )
-        found = await judge.check(tips, await self._message())
-        self._tested = found.tested
+        result = await judge.check(tips, await self._message())
+        self._tested = result.tested
         end = self._host.clock.now()
         seconds = (end - now).total_seconds()
-        found = replace(found, base=tips.base, settings=settings, at=end, seconds=seconds)
-        found = replace(found, under_yes=is_approved)
-        if found.verdict == "unchanged" and is_approved:  # as after a squash by hand
-            return replace(found, verdict="merged", text=sentences.merged_elsewhere(self.landing))
-        return found.adding("It needed two tries.") if _is_flaky(found, earlier) else found
+        result = replace(result, base=tips.base, settings=settings, at=end, seconds=seconds)
+        result = replace(result, under_yes=is_approved)
+        if result.verdict == "unchanged" and is_approved:  # as after a squash by hand
+            return replace(result, verdict="merged", text=sentences.merged_elsewhere(self.landing))
+        return (
+            result.with_sentence("It needed two tries.") if _is_flaky(result, earlier) else result
+        )
 
     async def _undone_elsewhere(self) -> tuple[UndoneMerge, ...]:
         """Return the latest undone merges of other items. The undo of its own item is a no."""
@@ -207,84 +211,88 @@ class Merger:
         here = [one for one in others if is_same_repo(self._host, one.repo, self.landing.repo)]
         return tuple(here[:MAX_UNDONE])
 
-    async def _has(self, passed: Finding) -> bool:
+    async def _has_tested_commit(self, passed: CheckResult) -> bool:
         """Whether this node's clone has the tested commit, which another node may have made."""
         if passed.tested == self._tested:
             return True
         return await (await self.runner.repository()).has(passed.tested)
 
-    async def _conclude(self, found: Finding, apply: Apply) -> Finding:
+    async def _apply_result(self, result: CheckResult, apply: Apply) -> CheckResult:
         """Store a verdict, together with all that people have decided until now, and return it.
 
         After a pass, the rules then say whether the landing is approved. A failure is not stored
         here.
         """
-        if found.verdict == "failed":
-            return found
-        if found.verdict == "merged":
-            self.landing = await apply(inputs.Merged(found, self._in_turn))
-            return found
+        if result.verdict == "failed":
+            return result
+        if result.verdict == "merged":
+            self.landing = await apply(inputs.Merged(result, self._in_turn))
+            return result
         await self._confirm()
         spec = self.runner.spec
         holds = HoldFinder(self._host, self.landing.seat, exact=True)
         refused = self.landing.refused
-        is_refused = await self._is_among(found, refused)
-        if found.verdict == "unchanged":
+        is_refused = await self._is_among(result, refused)
+        if result.verdict == "unchanged":
             goals = await holds.finished_goals(self.landing)
-            self.landing = await apply(inputs.Unchanged(found, spec.merge, goals))
-            return found
+            self.landing = await apply(inputs.Unchanged(result, spec.merge, goals))
+            return result
         await holds.reads.read_items(self.landing)
-        if lost := await holds.lost(self.landing):
+        if lost := await holds.lost_items(self.landing):
             self.landing = await apply(inputs.Withdrawn(lost))
-        doubt = await self._doubt(holds) if spec.merges else ""
-        hold = await holds.first(self.landing) if spec.merges else None
+        why_needs_person = await self._why_needs_person(holds) if spec.merges else ""
+        hold = await holds.first_hold(self.landing) if spec.merges else None
         landing = self._controller.landings.get(self.landing.id, self.landing)
         consent = await consent_from(holds.reads, landing) if spec.merges else Consent()
         unnoted = [one for one in refused_commits(landing, consent) if one not in refused]
-        is_refused = is_refused or await self._is_among(found, unnoted)
+        is_refused = is_refused or await self._is_among(result, unnoted)
         is_paused = consent.mode(spec.merge) == "auto" and await self._host.is_paused(landing.seat)
         for move in await moves_of(holds.reads, self.landing):
             self.landing = await apply(inputs.MovedBack(move))
         passed = inputs.Passed(
-            found,
+            result,
             spec.merge,
             self._in_turn,
             hold,
-            submits=bool(spec.forge),
+            has_forge=bool(spec.forge),
             reviewer=spec.reviewer,
             is_paused=is_paused,
-            doubt=doubt,
+            why_needs_person=why_needs_person,
             consent=consent,
             is_deleted=self._is_deleted and spec.merges,
             is_refused=is_refused,
         )
         self.landing = await apply(passed)
-        return self.landing.check or found
+        return self.landing.check or result
 
-    async def _is_among(self, found: Finding, refused: Sequence[str]) -> bool:
+    async def _is_among(self, result: CheckResult, refused: Sequence[str]) -> bool:
         """Whether passed work makes the same change as one of these commits."""
-        if not refused or found.verdict != "passed":
+        if not refused or result.verdict != "passed":
             return False
-        if found.head in refused:
+        if result.head in refused:
             return True
-        return await is_among(await self.runner.repository(), found.base, found.head, refused)
+        return await is_among(await self.runner.repository(), result.base, result.head, refused)
 
-    async def _doubt(self, holds: HoldFinder) -> str:
-        return sentences.BRANCH_DELETED if self._is_deleted else await holds.doubt(self.landing)
+    async def _why_needs_person(self, holds: HoldFinder) -> str:
+        return (
+            sentences.BRANCH_DELETED
+            if self._is_deleted
+            else await holds.why_needs_person(self.landing)
+        )
 
-    def _may_land(self, found: Finding) -> bool:
+    def _may_land(self, result: CheckResult) -> bool:
         """Whether the work is approved, and it falls to this caller (turn or lander) to push it."""
         is_mine = self.landing.in_turn == self._in_turn
-        return found.verdict == "passed" and self.landing.state == "approved" and is_mine
+        return result.verdict == "passed" and self.landing.state == "approved" and is_mine
 
-    async def _land(self) -> Finding:
+    async def _land(self) -> CheckResult:
         """As the first in the base's queue, push the merge. If the base moves, check again."""
         refusal = f"Not merged: {self.landing.base} moved during each of {MAX_TRIES} checks."
         tips = await self.on_current_base()
         for _ in range(MAX_TRIES):
             earlier = self.landing.check
-            found = await self.check(tips, earlier)
-            has_run_again = earlier is None or found.at != earlier.at
+            result = await self.check(tips, earlier)
+            has_run_again = earlier is None or result.at != earlier.at
             if has_run_again:
                 # A person may have deleted the branch meanwhile.
                 await self.fetch(self.landing.base)
@@ -294,11 +302,11 @@ class Merger:
                 break
             try:
                 async with self._controller.locked(self.landing) as apply:
-                    found = await self._conclude(found, apply)
-                    if not self._may_land(found):
-                        return found
-                    if found.settings == settings_of(self.runner.spec):
-                        return await self._conclude(await self._push(found, tips), apply)
+                    result = await self._apply_result(result, apply)
+                    if not self._may_land(result):
+                        return result
+                    if result.settings == settings_of(self.runner.spec):
+                        return await self._apply_result(await self._push(result, tips), apply)
             except GitFailed as error:
                 tips = await self.on_current_base()
                 # The push may have worked, and only its reply been lost.
@@ -306,14 +314,14 @@ class Merger:
                     await self.apply(inputs.Merged(merged, self._in_turn))
                     return merged
                 # The base has not moved, so the repository has refused for another reason.
-                if tips.base == found.base:
+                if tips.base == result.base:
                     url = (await self.runner.repository()).url
                     refusal = refusal_of(error, url, tips.branch)
                     break
-        await self.apply(inputs.Refused(self.landing.head, refusal))
-        return self.landing.check or found
+        await self.apply(inputs.PushRefused(self.landing.head, refusal))
+        return self.landing.check or result
 
-    async def _push(self, passed: Finding, tips: Tips) -> Finding:
+    async def _push(self, passed: CheckResult, tips: Tips) -> CheckResult:
         """Push the tested merge to the base, and return the verdict `merged`. Raises GitFailed."""
         commit = await self._with_approval(passed) if self.landing.approved_by else passed.tested
         base = self._controller.bases[canonical_url(self._host, self.landing.repo), tips.base_name]
@@ -322,10 +330,10 @@ class Merger:
             reached("before_merge_pushed")
             notice = await land(await self.runner.repository(), tips, commit)
             reached("after_merge_pushed")
-        said = notice and f"The repository said: {one_line(notice, SAID_CHARS)}"
-        return passed.merged(tips.base_name, commit).adding(said)
+        server_message = notice and f"The repository said: {one_line(notice, SAID_CHARS)}"
+        return passed.merged(tips.base_name, commit).with_sentence(server_message)
 
-    async def _with_approval(self, passed: Finding) -> str:
+    async def _with_approval(self, passed: CheckResult) -> str:
         """Return a copy of the tested merge commit whose message names the approver."""
         repository = await self.runner.repository()
         author = origin_of(self._job.seat, repository.url, self.landing.branch)
@@ -335,7 +343,7 @@ class Merger:
         content = ("-m", await self._message(), f"{passed.tested}^{{tree}}")
         return await git(repository.clone.path, "commit-tree", *parents, *content, env=env)
 
-    async def _if_merged(self, tips: Tips) -> Finding | None:
+    async def _if_merged(self, tips: Tips) -> CheckResult | None:
         """Return the verdict `merged` if the base already has the passed work, or else None.
 
         That happens if a crash came between the push of the merge and its record.
@@ -370,10 +378,13 @@ class Merger:
         landing = self.landing
         if self.runner.spec.forge:  # this merge only updates the branch; commit linters skip it
             return f"Merge {landing.base} into {landing.branch}"
-        keys = landing.claims or landing.keys
+        keys = landing.claimed_states or landing.keys
         items = [await read_item(self._host.state_logs, key, stale=True) for key in keys]
         subject = "; ".join(f"{one.key}: {one.title}" for one in items if one) or landing.branch
-        lines = [f"Branch: {landing.branch}", f"Check: {named(self.runner.spec.check).strip('`')}"]
+        lines = [
+            f"Branch: {landing.branch}",
+            f"Check: {quoted_command(self.runner.spec.check).strip('`')}",
+        ]
         if landing.approved_by:
             lines.append(f"Approved-by: {landing.approved_by}")
         return "\n".join([f"Merge {subject}", "", *lines])
@@ -384,9 +395,9 @@ def settings_of(spec: WorkspaceSpec) -> str:
     return hashlib.sha256(repr(spec).encode(errors="replace")).hexdigest()[:16]
 
 
-def _is_flaky(found: Finding, earlier: Finding | None) -> bool:
+def _is_flaky(result: CheckResult, earlier: CheckResult | None) -> bool:
     """Whether a check has passed after it failed, with no change that would explain it."""
-    if earlier is None or found.verdict != "passed" or earlier.reason not in ("check", "base"):
+    if earlier is None or result.verdict != "passed" or earlier.reason not in ("check", "base"):
         return False
-    is_mended = earlier.reason == "base" and earlier.base != found.base
-    return (earlier.head, earlier.settings) == (found.head, found.settings) and not is_mended
+    is_mended = earlier.reason == "base" and earlier.base != result.base
+    return (earlier.head, earlier.settings) == (result.head, result.settings) and not is_mended

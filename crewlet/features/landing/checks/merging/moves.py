@@ -16,7 +16,7 @@ from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Rejected
 
 
-async def take_moves(
+async def apply_moves_back(
     controller: LandingController, landing: Landing, *, exact: bool = False
 ) -> Landing:
     """Apply people's and colleagues' moves to the landing, and return that.
@@ -37,18 +37,22 @@ async def moves_of(reads: ReadCache, landing: Landing) -> list[Move]:
 
     Raises LogRefusal and StoreUnavailable."""
     moves = []
-    for item in (one for one in landing.items if landing.is_stopped_by(one.key)):
+    for item in (one for one in landing.items if landing.is_stopped_by_move_of(one.key)):
         with suppress(Rejected):  # the item was purged, which withdraws the landing
             acts = (await reads.read(ELIGIBILITY, OfSeat(key=item.key, seat=landing.seat))).acts
-            found = [act for act in acts if _is_news(act, item, landing) and _is_back(act, landing)]
+            found = [
+                act
+                for act in acts
+                if _is_unknown_to_agent(act, item, landing) and _is_back(act, landing)
+            ]
             moves += [Move(item.key, act.by, act.at, is_persons=not act.turn) for act in found[-1:]]
     return moves
 
 
-def _is_news(act: Act, item: Item, landing: Landing) -> bool:
+def _is_unknown_to_agent(act: Act, item: Item, landing: Landing) -> bool:
     """Whether someone else did it, after the agent last read the item and began its last turn."""
     is_own = bool(act.turn) and act.by in (landing.seat, NODE)
-    return not is_own and act.position > item.read and act.at > landing.source.began
+    return not is_own and act.position > item.read_position and act.at > landing.last_turn.began
 
 
 def _is_back(act: Act, landing: Landing) -> bool:

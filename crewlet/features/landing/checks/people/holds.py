@@ -43,7 +43,7 @@ class HoldFinder(TrackerReader):
         self._exact = exact
         super().__init__(host, exact=exact)
 
-    async def lost(self, landing: Landing) -> tuple[str, ...]:
+    async def lost_items(self, landing: Landing) -> tuple[str, ...]:
         """Return the keys of the landing's items that no longer ask for the seat's work."""
         lost = []
         for known in landing.items:
@@ -54,16 +54,16 @@ class HoldFinder(TrackerReader):
             lost.append(known.key)
         return tuple(lost)
 
-    async def doubt(self, landing: Landing) -> str:
+    async def why_needs_person(self, landing: Landing) -> str:
         """Return why a person must decide whether the work is still wanted, or ''.
 
         Its task may have been stopped or its goal dropped, or an outsider may have asked for it.
         """
         if await self._has_stopped_task(landing):
             return sentences.TASK_STOPPED
-        if asker := await colleagues.cancelled_asker(self._host, landing.source.conversation):
+        if asker := await colleagues.cancelled_asker(self._host, landing.last_turn.conversation):
             return f"It was done for a task of {asker} that was cancelled, so a person decides."
-        for key in landing.claims:
+        for key in landing.claimed_states:
             item = await self._read(ELIGIBILITY, OfSeat(key=key, seat=self._seat))
             if goal := unwanted_goal(item):
                 return sentences.goal_dropped(key, goal.key)
@@ -81,7 +81,7 @@ class HoldFinder(TrackerReader):
 
     async def finished_goals(self, landing: Landing) -> tuple[str, ...]:
         """Return the keys of the claimed items whose parts have done their work."""
-        return tuple([key for key in landing.claims if await self._is_finished_goal(key)])
+        return tuple([key for key in landing.claimed_states if await self._is_finished_goal(key)])
 
     async def _is_finished_goal(self, key: str) -> bool:
         """Whether all parts are closed, and someone other than this seat has marked one as done.
@@ -96,27 +96,27 @@ class HoldFinder(TrackerReader):
                 return True
         return False
 
-    async def first(self, landing: Landing) -> Hold | None:
+    async def first_hold(self, landing: Landing) -> Hold | None:
         """Return the first thing that the work must wait for, or None.
 
         The items are read last, so that the least time passes between that read and the merge.
         """
-        return await self._hold_for_colleague(landing) or await self.on_items(landing)
+        return await self._hold_for_colleague(landing) or await self.hold_on_items(landing)
 
-    async def on_items(self, landing: Landing) -> Hold | None:
+    async def hold_on_items(self, landing: Landing) -> Hold | None:
         """Return the first hold on a claimed item: an open question, a blocker, or unread news."""
-        for landing_item in (one for one in landing.items if one.claim):
+        for landing_item in (one for one in landing.items if one.claimed_state):
             item = await self._read(SHOW, Show(key=landing_item.key))
             if hold := next(_holds_on(item, self._seat), None):
                 return hold
-            positions = await self.words(landing_item.key, landing_item.read)
+            positions = await self.updates_for_agent(landing_item.key, landing_item.read_position)
             if await self._unread(positions):
                 return Hold("unread", f"{self._seat} to read the news on {item.key}")
         return None
 
     async def _hold_for_colleague(self, landing: Landing) -> Hold | None:
         """Return a hold if a colleague's reply about the work is missing or still unread."""
-        channels = await colleagues.unsettled(self._host, landing)
+        channels = await colleagues.unsettled_questions(self._host, landing)
         return Hold("question", f"an answer from {channels[0].target}") if channels else None
 
     async def read_by(self, turn: Turn, item: Item, began: datetime) -> int:
@@ -125,14 +125,14 @@ class HoldFinder(TrackerReader):
         notified_positions = [
             str(one.metadata.get(POSITION, "")) for one in events if one.source == TRACKER
         ]
-        read = max([item.read, *map(start_of, notified_positions)]) or await self.position_at(
-            item.key, began
-        )
-        positions = await self.words(item.key, read)
+        read = max(
+            [item.read_position, *map(start_of, notified_positions)]
+        ) or await self.position_at(item.key, began)
+        positions = await self.updates_for_agent(item.key, read)
         unread = await self._unread(positions)
         return max([read, *(one for one in positions if not unread or one < unread[0])])
 
-    async def words(self, key: str, after: int) -> list[int]:
+    async def updates_for_agent(self, key: str, after: int) -> list[int]:
         """Return the positions of the later changes that are meant for the agent."""
         changes = await self._changes(key, after)
         changes = [one for one in changes if one.by not in (self._seat, NODE)]
@@ -142,10 +142,10 @@ class HoldFinder(TrackerReader):
         for_others = (
             one for one in item.comments if _is_for_another(one, item.comments, self._seat)
         )
-        aside = for_the_node(item.comments) | {str(one.number) for one in for_others}
-        said = [one for one in changes if one.field == "comment" and one.new not in aside]
-        positions = {start_of(one.position) for one in said}
-        if any(not one.turn for one in said):
+        ignored = for_the_node(item.comments) | {str(one.number) for one in for_others}
+        comments = [one for one in changes if one.field == "comment" and one.new not in ignored]
+        positions = {start_of(one.position) for one in comments}
+        if any(not one.turn for one in comments):
             positions -= await self._commands_and_courtesy(item)
         edits = {start_of(one.position) for one in changes if one.field in TASK_FIELDS}
         return sorted(positions | edits)
@@ -157,7 +157,7 @@ class HoldFinder(TrackerReader):
             new_landing("", self._seat, "")
         ]
         judged = [await comments_on(self.reads, landing, item.key) for landing in own]
-        return {one.position for posts, _ in judged for one in posts if one.handled != "words"}
+        return {one.position for posts, _ in judged for one in posts if one.handled_as != "words"}
 
     async def _unread(self, positions: Sequence[int]) -> list[int]:
         """Return those of these positions that no turn was given as a note while it ran."""

@@ -14,7 +14,7 @@ from actors.admin import Refused
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.combined import Span, combined
-from crewlet.features.landing.checks.git.diff import ALL_BYTES, FileDiff, PartsDiff
+from crewlet.features.landing.checks.git.diff import MAX_TOTAL_BYTES, FileDiff, PartsDiff
 from crewlet.features.landing.checks.git.repositories import canonical_url
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.storage.landings import LandingStore
@@ -40,7 +40,7 @@ async def diff_of_parts(host: Host, key: str, *, binary: bool, has_files: bool) 
         files=[],
         more_files=0,
         more_parts=has_more,
-        unmerged=[part for part, own in by_item.items() if any(map(_is_left, own))],
+        unmerged=[part for part, own in by_item.items() if any(map(_is_unapproved, own))],
         listing=digest_of(" ".join(commits).encode())[:16],
     )
     if not has_files:
@@ -56,12 +56,12 @@ async def diff_of_parts(host: Host, key: str, *, binary: bool, has_files: bool) 
             files += diff.files
             omitted += diff.more_files
     running_totals = accumulate(len(one.patch) for one in files[:MAX_FILES])
-    count_that_fits = sum(total <= ALL_BYTES for total in running_totals)
+    count_that_fits = sum(total <= MAX_TOTAL_BYTES for total in running_totals)
     shown = files[:count_that_fits]
     return replace(found, files=shown, more_files=omitted + len(files) - len(shown))
 
 
-def _is_left(landing: Landing) -> bool:
+def _is_unapproved(landing: Landing) -> bool:
     return landing.state != "merged" and not landing.approved_by
 
 
@@ -93,7 +93,7 @@ def _belongs_in_diff(landing: Landing, state: str) -> bool:
     A merged branch does. An unmerged one does not if its item was dropped, or if a colleague of the
     assignee has made it on the side.
     """
-    is_wanted = landing.state == "merged" or (state != "dropped" and not landing.is_aside)
+    is_wanted = landing.state == "merged" or (state != "dropped" and not landing.is_by_non_assignee)
     return bool(landing.work.files) and is_wanted
 
 

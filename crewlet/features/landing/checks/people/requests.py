@@ -53,12 +53,12 @@ async def ask(host: Host, landing: Landing, fence: Fence | None) -> None:
         return
     company = host.company()
     title = title_of(await items_in_title(host, landing))
-    request = replace(_request(landing), title=title, agent_said=landing.account)
+    request = replace(_request(landing), title=title, agent_said=landing.summary)
     await _save_origin(host, landing)
     await host.runs.ask_person(
         landing.seat,
         landing.request,
-        replace(landing.source.origin, node=host.node_id, epoch=fence.epoch if fence else 0),
+        replace(landing.last_turn.origin, node=host.node_id, epoch=fence.epoch if fence else 0),
         f"{MERGE} {request.arguments}",
         request,
         of=company.approvers_of(landing.seat),
@@ -68,7 +68,7 @@ async def ask(host: Host, landing: Landing, fence: Fence | None) -> None:
 
 async def items_in_title(host: Host, landing: Landing) -> list[Detail]:
     """Return the landing's items. Work at a colleague's request takes the colleague's item."""
-    keys = filter(None, landing.keys or [landing.helps])
+    keys = filter(None, landing.keys or [landing.delegated_from])
     return [item for key in keys if (item := await read_item(host.state_logs, key, stale=True))]
 
 
@@ -85,7 +85,7 @@ def _request(landing: Landing) -> Request:
         files=(),
         base=landing.base,
         check=landing.check.text if landing.check else "",
-        items=tuple(sorted(landing.claims)),
+        items=tuple(sorted(landing.claimed_states)),
         earlier=max(landing.requests - 1, 0),
         landing=landing.id,
         words=sentences.quotes_of(landing),
@@ -95,10 +95,10 @@ def _request(landing: Landing) -> Request:
     return Request(kind="approval", tool=MERGE, arguments=arguments)
 
 
-async def end(host: Host, seat: str, run_id: str, *, is_taken: bool) -> None:
+async def end(host: Host, seat: str, run_id: str, *, is_applied: bool) -> None:
     """End a request to merge. An open one is withdrawn.
 
-    One that a person has answered ends only if that answer `is_taken`, that is, applied to the
+    One that a person has answered ends only if that answer `is_applied`, that is, applied to the
     landing.
     """
     if (run := await host.runs.find(seat, run_id)) is None:
@@ -107,7 +107,7 @@ async def end(host: Host, seat: str, run_id: str, *, is_taken: bool) -> None:
         notice = RunNotice(new_id(), host.clock.now(), "its branch or its item has changed")
         with suppress(NoRun, IllegalInput):
             await host.runs.apply(run, Withdrawn(notice))
-    elif is_taken:
+    elif is_applied:
         with suppress(NoRun, IllegalInput):
             run = await host.runs.apply(run, Used(MERGE, "lander"))
         await host.runs.finish(run)
@@ -125,7 +125,7 @@ async def wake(
         text = outcome(request, verdict)
     elif not text:
         assert landing.check is not None
-        text = sentences.for_agent(
+        text = sentences.failure_for_agent(
             landing.check, landing.base, in_turn=False, is_rebased=landing.is_rebased
         )
         advice = sentences.advice_for(landing.check, landing.base, is_rebased=landing.is_rebased)
@@ -146,7 +146,7 @@ async def wake(
     run = Run(
         handle=landing.seat,
         run_id=f"landing-{landing.id[:10]}",
-        origin=landing.source.origin,
+        origin=landing.last_turn.origin,
         opened_at=landing.changed_at,
         state=RunState.COMPLETED,
         request=request,
@@ -172,7 +172,7 @@ async def _record_reason(host: Host, landing: Landing, verdict: Verdict, event_i
         return
     by = person_named(host.company(), verdict.by)
     reason = Act(effect="words", by=by, at=verdict.at, event_id=event_id, operation="run.answer")
-    for key in landing.claims or landing.keys:
+    for key in landing.claimed_states or landing.keys:
         await recorder.record(landing.seat, f"{TRACKER}:{key}", reason)
 
 
@@ -181,7 +181,7 @@ async def _save_origin(host: Host, landing: Landing) -> None:
 
     A turn that resumes the work reads that.
     """
-    origin = Origin(landing.source.conversation, landing.source.is_trusted)
+    origin = Origin(landing.last_turn.conversation, landing.last_turn.is_trusted)
     await save_origin(
-        host.store, landing.seat, landing.source.origin.turn_id, origin, host.clock.now()
+        host.store, landing.seat, landing.last_turn.origin.turn_id, origin, host.clock.now()
     )

@@ -23,16 +23,16 @@ _BY_NODE: Final = Author(name=NODE, role=SYSTEM, turn="undo")
 """A write without a turn would count as a person's."""
 
 
-async def note_undo(
+async def record_undo_request(
     host: Host, targets: Sequence[Target], by: str, reason: str, revert: str
 ) -> None:
     """Note that `by` wants these items' work out. From now on, that is a no."""
     author = Author(name=by, role=OPERATOR)
     for one in targets:
-        await _note(host, author, one.key, "undo", revert, reason)
+        await _record_step(host, author, one.key, "undo", revert, reason)
 
 
-async def note_undone(host: Host, repo: str, targets: Sequence[Target], commit: str) -> None:
+async def record_undone(host: Host, repo: str, targets: Sequence[Target], commit: str) -> None:
     """Note that the base lacks these items' work since `commit`.
 
     If that work was itself a revert, what it had taken out is back.
@@ -44,7 +44,7 @@ async def note_undone(host: Host, repo: str, targets: Sequence[Target], commit: 
             if landing.undo is not None and one.merges:
                 for back in landing.undo.targets:
                     await _restore(host, back.key, commit, sorted(back.merges))
-        await _note(host, _BY_NODE, one.key, "undone", " ".join(sorted(one.merges)), commit)
+        await _record_step(host, _BY_NODE, one.key, "undone", " ".join(sorted(one.merges)), commit)
 
 
 async def after_merge(host: Host, landing: Landing) -> None:
@@ -52,7 +52,7 @@ async def after_merge(host: Host, landing: Landing) -> None:
     if landing.merge is None:
         return
     if landing.undo is not None and not landing.merges:  # later work on its branch is no revert
-        await note_undone(host, landing.repo, landing.undo.targets, landing.merge.commit)
+        await record_undone(host, landing.repo, landing.undo.targets, landing.merge.commit)
     for key in landing.keys:
         await _restore(host, key, landing.merge.commit)
 
@@ -67,11 +67,13 @@ async def _restore(host: Host, key: str, commit: str, merges: Sequence[str] = ()
         undone = item.undone
         if undone and commit not in undone.merges and not (is_goal and undone.merges):
             await LandingStore(host.store).remove_undone(item.id)
-            await _note(host, _BY_NODE, key, "restored", " ".join(merges), commit)
+            await _record_step(host, _BY_NODE, key, "restored", " ".join(merges), commit)
         key, merges, is_goal = item.parent.key if item.parent else "", (), True
 
 
-async def _note(host: Host, by: Author, key: str, step: UndoStep, old: str, new: str) -> None:
+async def _record_step(
+    host: Host, by: Author, key: str, step: UndoStep, old: str, new: str
+) -> None:
     from crewlet.features.work.tracker.writes.undoing import NOTE_UNDO, NoteUndo  # slow to import
 
     try:

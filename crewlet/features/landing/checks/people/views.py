@@ -34,21 +34,23 @@ async def _can_be_restored(host: Host, landing: Landing, item: Detail) -> bool:
     that.
     """
     spec = host.company().workspaces.get(landing.seat)
-    if not landing.is_set_aside or item.state in CLOSED or spec is None:
+    if not landing.is_restorable or item.state in CLOSED or spec is None:
         return False
     return is_same_repo(host, spec.repo, landing.repo) and landing == await LandingStore(
         host.store
     ).get(landing.id)
 
 
-async def help_on(host: Host, item: Detail) -> list[Work]:
+async def delegated_work_on(host: Host, item: Detail) -> list[Work]:
     """Like `work_of`, but for work that colleagues were asked to do for the item.
 
     A yes on the item merges none of it.
     """
     store = LandingStore(host.store)
     landings = {
-        landing.id: landing for key in item.all_keys for landing in await store.asked_on(key)
+        landing.id: landing
+        for key in item.all_keys
+        for landing in await store.requested_work_on(key)
     }
     return [
         replace(view_of(host, landing), mergeable=False)
@@ -66,10 +68,11 @@ def view_of(host: Host, landing: Landing) -> Work:
         landing.work,
         state=landing.state,
         base=landing.base,
-        answer=landing.account,
+        answer=landing.summary,
         reason=landing.reason,
         words=tuple(
-            as_read(one, text=quote_of(one) if one.is_cut else "") for one in landing.words or ()
+            as_objection_view(one, text=quote_of(one) if one.is_cut else "")
+            for one in landing.quoted_objections or ()
         ),
         not_quoted=not_quoted(landing),
         automerge=landing.automerge,
@@ -82,7 +85,7 @@ def view_of(host: Host, landing: Landing) -> Work:
     return _with_choices(host, work, is_mergeable=landing.is_mergeable and not needs_forge)
 
 
-def as_read(act: Act, reader: str = "", *, text: str = "") -> ReadWords:
+def as_objection_view(act: Act, reader: str = "", *, text: str = "") -> ReadWords:
     """Return an objection as the person `reader` is shown it, with another `text` if given."""
     return ReadWords(
         by=act.by,

@@ -95,13 +95,13 @@ class _Seat:
 class Recorder:
     """Stores origins and acts. Methods raise StoreUnavailable.
 
-    `running` has this node's turns, by id. `news` counts this node's writes of acts, so that a
-    caller can tell cheaply whether anything has changed.
+    `running` has this node's turns, by id. `write_count` counts this node's writes of acts, so that
+    a caller can tell cheaply whether anything has changed.
     """
 
     def __init__(self, host: Host) -> None:
         self.running: dict[str, RunningTurn] = {}
-        self.news = 0
+        self.write_count = 0
         self.listeners: list[Callable[[str], None]] = []
         """Each is called with the stored key of a row whose acts this node has changed."""
         self._host = host
@@ -117,7 +117,7 @@ class Recorder:
 
     # -- messages -----------------------------------------------------------------------
 
-    async def take_messages(self, work: PendingTurn) -> Defer | None:
+    async def record_messages(self, work: PendingTurn) -> Defer | None:
         """Store the acts of arriving messages, or defer the messages if the store is down.
 
         It must run before the hooks that remove a person's answer to a request from the messages.
@@ -250,7 +250,7 @@ class Recorder:
         self._announce(ON_ITEMS.stored_key(key_of(item_id)))
 
     def _announce(self, stored_key: str) -> None:
-        self.news += 1
+        self.write_count += 1
         for listener in self.listeners:
             listener(stored_key)
 
@@ -383,7 +383,7 @@ class Recorder:
         turn = running.turn
         since = NEVER
         if running.landing is not None and running.landing.chat == conversation_in(turn):
-            since = running.landing.asked_at
+            since = running.landing.ordered_at
         elif conversation_in(turn):
             since = await self.task_time(turn) or NEVER
         return Origin(

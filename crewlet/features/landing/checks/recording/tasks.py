@@ -13,7 +13,7 @@ from typing import Final
 
 from crewlet.agents.trust.insiders import FOLLOW_UPS
 from crewlet.features.delegation.a2a.store import ChannelStore
-from crewlet.features.landing.checks.machine.landing import ENDED
+from crewlet.features.landing.checks.machine.landing import ENDED_STATES
 from crewlet.features.landing.checks.storage.acts import OpenTask
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.framework.feature import Host
@@ -96,5 +96,6 @@ async def _is_question_open(host: Host, id: str) -> bool:
     conversation = log_of_event(request_id(id))
     branches = await LandingStore(host.store).open(channel.target)
     return any(
-        conversation in one.worked_in and one.state not in (*ENDED, "declined") for one in branches
+        conversation in one.worked_in and one.state not in (*ENDED_STATES, "declined")
+        for one in branches
     )

@@ -24,7 +24,7 @@ from crewlet.features.landing.checks.machine.landing import NEVER
 
 MAX_LOGGED_ACTS: Final = 200
 """How many acts are kept in one `ActLog`."""
-MAX_OF_WRITER: Final = 100
+MAX_ACTS_PER_AUTHOR: Final = 100
 """How many of one person's words, and of their written refusals, an `ActLog` keeps for a review.
 
 It is less than MAX_LOGGED_ACTS, so that one person's flood pushes out no other's.
@@ -64,11 +64,12 @@ class OpenTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The stored row of an item or a conversation: its acts, the oldest first, and its open tasks.
 
-    `trimmed` has, for each writer past MAX_OF_WRITER, the time of their last act that is lost.
-    `cut_at` is set if there were more than MAX_LOGGED_ACTS: acts up to that time are lost. `at` is
-    the time from which lineage/sweep.py counts the row's age. An ordinary message does not renew
-    it, and a delayed task puts it at its due time. `began` is when the row was made. `missed_until`
-    is when the last delayed task was due that had been sent before the row began or was cut.
+    `trimmed` has, for each writer past MAX_ACTS_PER_AUTHOR, the time of their last act that is
+    lost. `cut_at` is set if there were more than MAX_LOGGED_ACTS: acts up to that time are lost.
+    `at` is the time from which lineage/sweep.py counts the row's age. An ordinary message does not
+    renew it, and a delayed task puts it at its due time. `began` is when the row was made.
+    `missed_until` is when the last delayed task was due that had been sent before the row began or
+    was cut.
     """
 
     acts: tuple[Act, ...] = field(default=(), name="marks")
@@ -85,7 +86,7 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return is_cut or (self.missed_until is not None and self.missed_until >= task_time)
 
     def adding(self, *new: Act) -> ActLog:
-        """Return the row with these acts added, within MAX_OF_WRITER and MAX_LOGGED_ACTS.
+        """Return the row with these acts added, within MAX_ACTS_PER_AUTHOR and MAX_LOGGED_ACTS.
 
         Both the last to arrive and the last to be sent are kept. A writer's delayed tasks, which
         arrive later, must not push out what they have written since.
@@ -113,8 +114,8 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
             for by, at in self.trimmed.items()
         )
         # `crewlet refuse` stores its no twice, and a request must quote it once.
-        noes = [one for one in self.acts if one.effect == "no" and _is_command(one)]
-        repeated = set(noes).difference({one.by: one for one in noes}.values())
+        refusals = [one for one in self.acts if one.effect == "no" and _is_command(one)]
+        repeated = set(refusals).difference({one.by: one for one in refusals}.values())
         return (*lost, *(one for one in self.acts if one not in repeated))
 
     def before_delayed(self, sent_at: datetime, due_at: datetime) -> ActLog:
@@ -123,7 +124,7 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
         If the row does not reach back to the task's sending, `missed_until` says so.
         """
         acts = tuple(
-            replace(one, overtook=max(due_at, one.overtook or due_at))
+            replace(one, overtaken_due_at=max(due_at, one.overtaken_due_at or due_at))
             if sent_at < (one.sent_at or one.at) and one.at <= due_at
             else one
             for one in self.acts
@@ -136,7 +137,9 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 def follows(act: Act, task_time: datetime) -> bool:
     """Whether the act came after the task of that time, or while that task was delayed."""
-    return act.at > task_time or (act.overtook is not None and act.overtook >= task_time)
+    return act.at > task_time or (
+        act.overtaken_due_at is not None and act.overtaken_due_at >= task_time
+    )
 
 
 def _first_of_each(acts: Iterable[Act]) -> Iterator[Act]:
@@ -144,7 +147,9 @@ def _first_of_each(acts: Iterable[Act]) -> Iterator[Act]:
     counts = Counter[tuple[str, str]]()
     for one in acts:
         counts[one.by, one.effect] += 1
-        if counts[one.by, one.effect] <= (MAX_COMMANDS if _is_command(one) else MAX_OF_WRITER):
+        if counts[one.by, one.effect] <= (
+            MAX_COMMANDS if _is_command(one) else MAX_ACTS_PER_AUTHOR
+        ):
             yield one
 
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
@@ -17,10 +17,10 @@ from crewlet.broker.coordination.store import LANDINGS, MERGES, Store
 from crewlet.broker.coordination.table import FLAG, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.events.ids import named_id
-from crewlet.features.landing.checks.machine.landing import ENDED, Landing
+from crewlet.features.landing.checks.machine.landing import ENDED_STATES, Landing
 from crewlet.features.landing.checks.machine.undo import Span, Target
 
-KEPT: Final = timedelta(seconds=MERGES.age_s or 0)
+RETENTION: Final = timedelta(seconds=MERGES.age_s or 0)
 """How long the log of merges is kept, and so is a landing that nothing needs any more."""
 
 _EXPIRING: Final = replace(LANDINGS, age_s=MERGES.age_s)
@@ -30,14 +30,14 @@ class UnmergedEntry(Struct, frozen=True):
     """An index entry for work that has passed its check, and that no open item looks after.
 
     - `id` is the id of the work's landing.
-    - `is_left` means that its task has ended.
-    - `at` is when the task ended if `is_left`, and otherwise when the check passed.
+    - `is_left_over` means that its task has ended.
+    - `at` is when the task ended if `is_left_over`, and otherwise when the check passed.
     """
 
     id: str
     seat: str
     at: datetime
-    is_left: bool
+    is_left_over: bool = field(name="is_left")
 
 
 class UndoneMerge(Struct, frozen=True):
@@ -54,7 +54,7 @@ class UndoneMerge(Struct, frozen=True):
 BY_BRANCH: Final = StoreTable(
     LANDINGS, "branch.{id}", Landing, until="its item is purged", erasure="redact"
 )
-_WITHOUT_ITEM: Final = BY_BRANCH.aged(KEPT.total_seconds())
+_WITHOUT_ITEM: Final = BY_BRANCH.aged(RETENTION.total_seconds())
 
 OPEN: Final = StoreTable(LANDINGS, "open.{handle}.{id}", FLAG, until="it ends", erasure="no_text")
 """The index of a seat's open landings, which its background task moves on."""
@@ -67,7 +67,7 @@ BY_ITEM: Final = StoreTable(
 UNMERGED: Final = StoreTable(_EXPIRING, "unmerged.{handle}.{id}", UnmergedEntry, erasure="no_text")
 """Lists passed work that no item looks after."""
 
-HELP: Final = StoreTable(_EXPIRING, "help.{name}.{id}", FLAG, erasure="no_text")
+DELEGATED: Final = StoreTable(_EXPIRING, "help.{name}.{id}", FLAG, erasure="no_text")
 """Lists work that a colleague has asked for on an item."""
 
 MERGED: Final = StoreTable(MERGES, "merged.{day}.{id}.{head}", Landing, erasure="redact")
@@ -91,7 +91,7 @@ class LandingStore:
     async def get(self, id: str) -> Landing | None:
         return await BY_BRANCH.get(self._store, id)
 
-    async def listed(self, seat: str = "") -> list[str]:
+    async def open_ids(self, seat: str = "") -> list[str]:
         """The ids of the landings that may be open."""
         keys = await OPEN.keys(self._store, seat and f"{seat}.")
         return list(dict.fromkeys(key.rpartition(".")[2] for key in keys))
@@ -99,7 +99,7 @@ class LandingStore:
     async def open(self, seat: str = "") -> list[Landing]:
         """The open landings of one seat, or the readable ones of all."""
         landings = await asyncio.gather(
-            *map(self.get if seat else self._if_readable, await self.listed(seat))
+            *map(self.get if seat else self._if_readable, await self.open_ids(seat))
         )
         return [
             landing
@@ -120,26 +120,26 @@ class LandingStore:
             landings.append(landing if landing and item_id in _ids(landing) else copy)
         return sorted(landings, key=lambda landing: landing.changed_at, reverse=True)
 
-    async def help_for(self, key: str) -> list[Landing]:
+    async def delegated_from(self, key: str) -> list[Landing]:
         """Return the landings of work that was done at a colleague's request.
 
         `key` is the key of the colleague's item, or the name of the task that the request began.
         """
-        keys = await HELP.keys(self._store, _prefix(key))
+        keys = await DELEGATED.keys(self._store, _prefix(key))
         landings = [await self.get(one.rpartition(".")[2]) for one in keys]
         return [landing for landing in landings if landing is not None]
 
-    async def note_asked(self, key: str, id: str) -> None:
-        """List the landing for `asked_on`, whether or not its work is ever offered."""
-        await HELP.put(self._store, _prefix(f"asked {key}") + id, True)
+    async def index_requested_work(self, key: str, id: str) -> None:
+        """List the landing for `requested_work_on`, whether or not its work is ever offered."""
+        await DELEGATED.put(self._store, _prefix(f"asked {key}") + id, True)
 
-    async def asked_on(self, key: str) -> list[Landing]:
+    async def requested_work_on(self, key: str) -> list[Landing]:
         """The landings of all that colleagues were asked for on an item. One may be repeated."""
-        return await self.help_for(key) + await self.help_for(f"asked {key}")
+        return await self.delegated_from(key) + await self.delegated_from(f"asked {key}")
 
     async def merged_since(self, since: datetime, until: datetime) -> list[Landing]:
         """The merges of that time, oldest first. `changed_at` is the time of each."""
-        since = max(since, until - KEPT)
+        since = max(since, until - RETENTION)
         moments = (since + timedelta(days=days) for days in range((until - since).days + 1))
         days = sorted({*map(_day_prefix, moments), _day_prefix(until)})
         landings = [landing for day in days for landing in await MERGED.values(self._store, day)]
@@ -150,7 +150,7 @@ class LandingStore:
         """Return the UNMERGED entries of one seat, or of all. A row may have changed since."""
         return [row.value for row in await UNMERGED.readable(self._store, seat and f"{seat}.")]
 
-    async def search(self, seat: str = "") -> list[Landing]:
+    async def scan(self, seat: str = "") -> list[Landing]:
         """All landings of one seat, or of all. It reads those of every seat, so it is slow."""
         return [
             landing for landing in await BY_BRANCH.values(self._store) if seat in ("", landing.seat)
@@ -169,8 +169,8 @@ class LandingStore:
         if new.is_open and not (old and old.is_open and old.seat == new.seat):
             await OPEN.put(self._store, f"{new.seat}.{new.id}", True)
         await self._copy_for_items(old, new)
-        await self._list_unmerged(old, new)
-        await self._list_help(old, new)
+        await self._index_unmerged(old, new)
+        await self._index_delegated(old, new)
         may_expire = _may_expire(new)
         written = await table_of(new).write(self._store, new.id, new, revision)
         if old is None:
@@ -182,17 +182,23 @@ class LandingStore:
             await UNMERGED.discard(self._store, f"{old.seat}.{old.id}")
         return written
 
-    async def _list_unmerged(self, old: Landing | None, new: Landing) -> None:
-        listed = (old.unmerged, old.left_at) if old and old.is_unmerged else None
-        if new.is_unmerged and listed != (new.unmerged, new.left_at):
-            note = UnmergedEntry(new.id, new.seat, new.left_at or new.changed_at, bool(new.left_at))
-            await UNMERGED.put(self._store, f"{new.seat}.{new.id}", note)
+    async def _index_unmerged(self, old: Landing | None, new: Landing) -> None:
+        listed = (old.unmerged_commit, old.left_over_at) if old and old.is_unmerged else None
+        if new.is_unmerged and listed != (new.unmerged_commit, new.left_over_at):
+            entry = UnmergedEntry(
+                new.id, new.seat, new.left_over_at or new.changed_at, bool(new.left_over_at)
+            )
+            await UNMERGED.put(self._store, f"{new.seat}.{new.id}", entry)
 
-    async def _list_help(self, old: Landing | None, new: Landing) -> None:
-        listed = old and (old.helps, old.source.conversation, old.state)
-        if new.helps and listed != (new.helps, new.source.conversation, new.state):
-            for name in (new.helps, new.source.conversation):
-                await HELP.put(self._store, _prefix(name) + new.id, True)
+    async def _index_delegated(self, old: Landing | None, new: Landing) -> None:
+        listed = old and (old.delegated_from, old.last_turn.conversation, old.state)
+        if new.delegated_from and listed != (
+            new.delegated_from,
+            new.last_turn.conversation,
+            new.state,
+        ):
+            for name in (new.delegated_from, new.last_turn.conversation):
+                await DELEGATED.put(self._store, _prefix(name) + new.id, True)
 
     async def _copy_for_items(self, old: Landing | None, new: Landing) -> None:
         """Write a copy of the landing for each item that it has gained or lost."""
@@ -201,7 +207,7 @@ class LandingStore:
             copy = new
             # An item that the branch has left keeps the last state that it had, marked as ended.
             if old is not None and item_id in before:
-                copy = old if old.state in ENDED else replace(old, state="withdrawn")
+                copy = old if old.state in ENDED_STATES else replace(old, state="withdrawn")
             await BY_ITEM.put(self._store, _prefix(item_id) + new.id, copy)
 
     async def unlist(self, seat: str, id: str) -> None:
@@ -209,7 +215,7 @@ class LandingStore:
 
     async def unlist_all(self, seat: str) -> None:
         """Empty a retired seat's index. Its landings stay, for the next assignee of each item."""
-        for id in await self.listed(seat):
+        for id in await self.open_ids(seat):
             await self.unlist(seat, id)
 
     async def purge(self, item_id: str) -> None:
@@ -249,9 +255,12 @@ def is_held_in_chat(landing: Landing) -> bool:
     Such a landing must not expire. The chat's next task goes on with the branch, and could then
     merge those changes without asking.
     """
-    is_in_chat = landing.chat or landing.source.origin.conversation_identity
+    is_in_chat = landing.chat or landing.last_turn.origin.conversation_identity
     is_held = landing.has_edits and (
-        landing.needs_person or landing.asked or landing.words or landing.has_outsider
+        landing.why_needs_person
+        or landing.why_auto_asks
+        or landing.quoted_objections
+        or landing.has_outsider
     )
     return bool(is_in_chat and is_held)
 

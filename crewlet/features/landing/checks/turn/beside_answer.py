@@ -1,21 +1,21 @@
 """Writes the lines that the node adds to an agent's answer after a check. No I/O.
 
 The lines give the check's result, what the turn has pushed, and the next step. In the functions,
-`found` is the check's result, and `pushed` is the finished
+`found` is the check's result, and `push_line` is the finished
 line about the push.
 """
 
 from crewlet.common.wording import CHECK_FAILED, argument
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.verdict import NOT_CHECKED, Finding
+from crewlet.features.landing.checks.machine.verdict import NOT_CHECKED, CheckResult
 
 
-def full_report(landing: Landing, check_result: Finding, pushed: str) -> str:
+def full_report(landing: Landing, check_result: CheckResult, push_line: str) -> str:
     """Return all the lines, for a person who sees only the answer, as in a terminal."""
-    return _lines(check_result.text, pushed, _next_step(landing))
+    return _lines(check_result.text, push_line, _next_step(landing))
 
 
-def short_report(landing: Landing, check_result: Finding, pushed: str) -> str:
+def short_report(landing: Landing, check_result: CheckResult, push_line: str) -> str:
     """Return a shorter form for a comment on the item, or '' if the whole form is needed there.
 
     It is enough when the node also posts a request to merge or a question about the failure, which
@@ -27,9 +27,9 @@ def short_report(landing: Landing, check_result: Finding, pushed: str) -> str:
         return f"Check passed on {check_result.head[:7]}."
     if landing.state == "waiting" and check_result.reported == NOT_CHECKED:
         return f"Not checked: no test ran on {check_result.head[:7]}."
-    is_left_to_person = landing.state == "failed" and landing.mender == "person"
+    is_left_to_person = landing.state == "failed" and landing.fixer == "person"
     if is_left_to_person and check_result.verdict == "failed":
-        return _lines(f"{CHECK_FAILED} on {check_result.head[:7]}.", pushed, _next_step(landing))
+        return _lines(f"{CHECK_FAILED} on {check_result.head[:7]}.", push_line, _next_step(landing))
     return ""
 
 

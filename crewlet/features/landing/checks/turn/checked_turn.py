@@ -18,13 +18,13 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError
-from crewlet.features.landing.checks.git.trial import CheckRunner, workspaces_of
+from crewlet.features.landing.checks.git.runner import CheckRunner, workspaces_of
 from crewlet.features.landing.checks.git.work import work_on
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.merging.controller import LandingController
-from crewlet.features.landing.checks.turn.finish import asked_on_item
-from crewlet.features.landing.checks.turn.reading import note_reading
+from crewlet.features.landing.checks.turn.finish import delegating_item_key
+from crewlet.features.landing.checks.turn.reading import record_reading
 from crewlet.features.landing.checks.turn.review import AnswerReview
 from crewlet.features.landing.checks.turn.start import lets_outsider_write
 from crewlet.features.work.tracker.lookup import item_of, read_item
@@ -73,7 +73,7 @@ class CheckedTurn:
             if (branch := state_of(turn).branch) is not None:
                 await self._record(turn, branch)
             if isinstance(outcome, Suspend) and self._spec.check:
-                await note_reading(self._controller, turn, (await agent_session(turn)).log)
+                await record_reading(self._controller, turn, (await agent_session(turn)).log)
         except (CrewletError, GitFailed, OSError) as error:
             log.warning("work_not_recorded", seat=turn.seat.handle, error=str(error))
         return outcome
@@ -98,8 +98,8 @@ class CheckedTurn:
         # `has_outsider` was stored at the turn's start, but a merge since then has cleared it.
         has_edited = bool(branch.unpushed) or branch.head not in ("", landing.head)
         has_outsider = has_edited and lets_outsider_write(self._host.company(), turn, self._spec)
-        if has_edited and (asked := asked_on_item(turn)):
-            await self._controller.store.note_asked(asked, landing.id)
+        if has_edited and (asked := delegating_item_key(turn)):
+            await self._controller.store.index_requested_work(asked, landing.id)
         await self._controller.apply(landing, inputs.Pushed(work, items, has_outsider=has_outsider))
 
     async def _landing(self, turn: Turn, branch: Branch) -> Landing:
@@ -114,7 +114,7 @@ class CheckedTurn:
             # The retry prepares the checkout anew, and holds the seat if that is the cause.
             raise Damaged(f"the work cannot be checked: {state.work}")
         try:
-            await note_reading(self._controller, turn, log)
+            await record_reading(self._controller, turn, log)
             review = AnswerReview(self._controller, turn, log, await self._landing(turn, branch))
             return await review.run(branch)
         except inputs.Stale as error:

@@ -13,10 +13,10 @@ from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.checks.git.trial import named
+from crewlet.features.landing.checks.git.runner import quoted_command
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.evidence import Work
-from crewlet.features.landing.checks.machine.inputs import Stale, TakingBack
+from crewlet.features.landing.checks.machine.inputs import MovedBackInTurn, Stale
 from crewlet.features.landing.checks.machine.landing import Move
 from crewlet.features.landing.checks.machine.verdict import NO_ITEM, CheckNote
 from crewlet.features.landing.checks.merging.by_hand import is_merged_or_deleted
@@ -101,9 +101,9 @@ class ClaimGate(StateGate):
         for landing in await controller.store.of_item(item.id) if item else []:
             # A closed pull request can be reopened.
             may_go_on = landing.is_open or landing.pull is not None
-            if landing.seat == handle and may_go_on and landing.is_stopped_by(key):
+            if landing.seat == handle and may_go_on and landing.is_stopped_by_move_of(key):
                 with suppress(Stale):  # a new assignee has taken the landing
-                    await controller.apply(landing, TakingBack(move))
+                    await controller.apply(landing, MovedBackInTurn(move))
 
     async def closed(self, key: str) -> str:
         item = await read_item(self._host.state_logs, key, stale=True)
@@ -131,14 +131,15 @@ class ClaimGate(StateGate):
     async def claim(self, turn: Turn, key: str, state: str | None) -> str:
         if (spec := _checked_workspaces(self._host.company()).get(turn.seat.handle)) is None:
             return ""
-        await note_claim(self._host, turn, key, state)
+        await record_claim(self._host, turn, key, state)
         if state is None:
             return ""
         may_wait = spec.merge != "off" and state == "done"
         return (
             f"Noted: {key} moves on once you have answered and your work has passed "
-            f"{named(spec.check)}. Push what is not pushed yet before you answer, or this call "
-            "lapses. Give the result as your answer, because this call posts no comment."
+            f"{quoted_command(spec.check)}. Push what is not pushed yet before you answer, "
+            "or this call lapses. "
+            "Give the result as your answer, because this call posts no comment."
         ) + (WITHOUT_CHANGE if may_wait else "")
 
 
@@ -147,7 +148,7 @@ def turn_key_of(log: ConversationLog) -> str:
     return f"{log.id}:{log.start}"
 
 
-async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> None:
+async def record_claim(host: Host, turn: Turn, key: str, state: str | None) -> None:
     """Keep a claim for the turn's next answer, or with None take it back."""
     # Imported here, so that loading this module does not load the tracker.
     from crewlet.features.landing.checks.turn.reading import reading_progress
@@ -157,11 +158,11 @@ async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> Non
     if state is None:
         if note.claims.pop(key, None):
             note.set_back.add(key)
-        note.heard.pop(key, None)
+        note.progress_at_claim.pop(key, None)
         note.taken_back.add(key)
     else:
         note.claims[key] = state
-        note.heard[key] = await reading_progress(host, turn, log, key)
+        note.progress_at_claim[key] = await reading_progress(host, turn, log, key)
         note.taken_back.discard(NO_ITEM)
         note.is_answered = False
     await log.write(note.row())
@@ -185,7 +186,7 @@ def has_checkout(company: Company, handle: str) -> bool:
     return handler is None or not handler.openai
 
 
-def can_mend(company: Company, handle: str) -> bool:
+def can_fix_failures(company: Company, handle: str) -> bool:
     """Whether the seat's handler can read a failure, as a model or a program does."""
     seat = company.seat(handle)
     handler = None if seat is None else company.handler_of(seat)

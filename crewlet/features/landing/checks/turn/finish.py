@@ -15,7 +15,7 @@ from crewlet.features.landing.checks.machine.verdict import NO_ITEM
 from crewlet.features.landing.checks.people.colleagues import item_behind
 from crewlet.features.landing.checks.recording.recorder import consent_at_start
 from crewlet.features.landing.checks.storage.landings import LandingStore
-from crewlet.features.landing.checks.turn.claims import can_mend, has_checkout, note_claim
+from crewlet.features.landing.checks.turn.claims import can_fix_failures, has_checkout, record_claim
 from crewlet.features.work.tracker.lookup import item_of
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
@@ -37,7 +37,7 @@ FINISH: Final = Tool(
 )
 
 
-def asked_on_item(turn: Turn) -> str:
+def delegating_item_key(turn: Turn) -> str:
     """If the turn works on a colleague's question about an item, return its key, else ''.
 
     Such work cannot be called finished. Only a person's yes merges it.
@@ -56,9 +56,9 @@ async def helped_item(host: Host, turn: Turn) -> WorkItem | None:
         return None
     task = (await origin_of(host.store, turn)).conversation
     # The landing is tried first, because it outlasts the question's record.
-    for landing in await LandingStore(host.store).help_for(task):
-        if landing.helps and landing.source.conversation == task:
-            return WorkItem(backend=TRACKER, id=landing.helps)
+    for landing in await LandingStore(host.store).delegated_from(task):
+        if landing.delegated_from and landing.last_turn.conversation == task:
+            return WorkItem(backend=TRACKER, id=landing.delegated_from)
     return await item_behind(host, task)
 
 
@@ -77,17 +77,19 @@ class FinishToolSource:
         if spec is None or consent_at_start(self._host, turn).mode(spec.merge) != "auto":
             return ()
         # `tools ls` asks with a turn that has no events.
-        if turn.events and (item_of(turn) or asked_on_item(turn)):
+        if turn.events and (item_of(turn) or delegating_item_key(turn)):
             return ()
         company = self._host.company()
         handle = turn.seat.handle
-        return (FINISH,) if has_checkout(company, handle) and can_mend(company, handle) else ()
+        return (
+            (FINISH,) if has_checkout(company, handle) and can_fix_failures(company, handle) else ()
+        )
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         if arguments.get("undo") not in (None, "", False, "false"):
-            await note_claim(self._host, turn, NO_ITEM, None)
+            await record_claim(self._host, turn, NO_ITEM, None)
             return ToolResult("Noted: your branch is merged only if a person says yes.")
-        await note_claim(self._host, turn, NO_ITEM, "done")
+        await record_claim(self._host, turn, NO_ITEM, "done")
         return ToolResult(
             "Noted: all that your branch has at your answer is merged if it passes the check. "
             "Push what is not pushed yet, and then answer."

@@ -11,7 +11,7 @@ from typing import Final
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.git.repositories import is_same_repo
-from crewlet.features.landing.checks.git.trial import workspaces_of
+from crewlet.features.landing.checks.git.runner import workspaces_of
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.landing import Landing, new_landing
 from crewlet.features.landing.checks.merging.controller import LandingController
@@ -54,9 +54,11 @@ class BranchChooser:
         if not own and not former:
             return await self._new_name()
         # Prefer a branch with unmerged work, and then one that an assignee has made.
-        landing = max([*own, *former], key=lambda landing: (landing.has_work, not landing.is_aside))
+        landing = max(
+            [*own, *former], key=lambda landing: (landing.has_work, not landing.is_by_non_assignee)
+        )
         if landing.seat != self._seat:
-            await self._controller.apply(landing, inputs.Moved(self._seat))
+            await self._controller.apply(landing, inputs.Reassigned(self._seat))
         return landing.branch
 
     async def _landings(self) -> list[Landing]:
@@ -66,14 +68,16 @@ class BranchChooser:
         """
         await self._controller.ready()
         landings = await self._controller.store.of_item(self._item.id)
-        return [one for one in landings if one.has_pull or one.made_for == self._item.id]
+        return [one for one in landings if one.has_pull or one.made_for_item == self._item.id]
 
     def _of_former_assignees(self, landings: list[Landing]) -> list[Landing]:
         """Return the branches of former assignees that this seat may take over."""
         if self._item.assignee != self._seat:
             return []
         others = (
-            landing for landing in landings if landing.seat != self._seat and not landing.is_aside
+            landing
+            for landing in landings
+            if landing.seat != self._seat and not landing.is_by_non_assignee
         )
         return [
             landing
@@ -115,7 +119,7 @@ class BranchChooser:
         """Whether a stored landing already ties this branch to an item."""
         blank = new_landing(self._spec.repo, self._seat, branch)
         landing = await self._controller.store.get(blank.id)
-        return landing is not None and bool(landing.made_for or landing.items)
+        return landing is not None and bool(landing.made_for_item or landing.items)
 
     def _has_checkout(self, branch: str) -> bool:
         """Whether this seat has a checkout of the branch for this item.

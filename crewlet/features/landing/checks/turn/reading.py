@@ -10,10 +10,10 @@ from datetime import datetime
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.features.coding.tools.report import was_sent_back
-from crewlet.features.landing.checks.machine.inputs import Read, Stale
+from crewlet.features.landing.checks.machine.inputs import ItemRead, Stale
 from crewlet.features.landing.checks.machine.landing import Item
 from crewlet.features.landing.checks.merging.controller import LandingController
-from crewlet.features.landing.checks.merging.moves import take_moves
+from crewlet.features.landing.checks.merging.moves import apply_moves_back
 from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.work.tracker.lookup import item_of, read_item
 from crewlet.framework.feature import Host
@@ -32,7 +32,11 @@ async def item_for(host: Host, turn: Turn, log: ConversationLog, key: str) -> tu
         return ()
     holds = HoldFinder(host, turn.seat.handle, exact=False)
     return (
-        Item(key, item.id, read=await holds.read_by(turn, Item(key, item.id), turn_start(log))),
+        Item(
+            key,
+            item.id,
+            read_position=await holds.read_by(turn, Item(key, item.id), turn_start(log)),
+        ),
     )
 
 
@@ -45,10 +49,10 @@ async def reading_progress(
     message, because it leads to a commit that was not claimed.
     """
     items = await item_for(host, turn, log, key)
-    return (len(log.state.event_ids) + was_sent_back(log), *(item.read for item in items))
+    return (len(log.state.event_ids) + was_sent_back(log), *(item.read_position for item in items))
 
 
-async def note_reading(controller: LandingController, turn: Turn, log: ConversationLog) -> None:
+async def record_reading(controller: LandingController, turn: Turn, log: ConversationLog) -> None:
     """Store how far the turn has read its item, on each of the seat's branches for that item.
 
     That includes a branch that was made in a chat.
@@ -60,11 +64,11 @@ async def note_reading(controller: LandingController, turn: Turn, log: Conversat
             with suppress(Stale):
                 # Apply moves of the item back to `todo` or `doing` now. Once the item counts as
                 # read, they are no longer found.
-                await take_moves(controller, landing)
+                await apply_moves_back(controller, landing)
         for item in (one for one in landing.items if one.key == item_of(turn)):
             read = await holds.read_by(turn, item, turn_start(log))
-            if read > item.read:
-                positions = await holds.words(item.key, item.read)
-                had_news = any(one <= read for one in positions)
+            if read > item.read_position:
+                positions = await holds.updates_for_agent(item.key, item.read_position)
+                had_updates = any(one <= read for one in positions)
                 with suppress(Stale):  # a new assignee has taken the landing
-                    await controller.apply(landing, Read(item.key, read, had_news))
+                    await controller.apply(landing, ItemRead(item.key, read, had_updates))

@@ -14,7 +14,7 @@ from crewlet.agents.workspaces.service import origin_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.git.reverting import applied, commit_as, merged, tree_of
-from crewlet.features.landing.checks.git.trial import workspaces_of
+from crewlet.features.landing.checks.git.runner import workspaces_of
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.merging.controller import LandingController

@@ -16,7 +16,7 @@ from crewlet.agents.tools.limits import cut
 from crewlet.broker.queue.decode import event_of
 from crewlet.features.approvals.grammar import read_answer
 from crewlet.features.landing.checks.git.diff import diff_of
-from crewlet.features.landing.checks.git.trial import workspaces_of
+from crewlet.features.landing.checks.git.runner import workspaces_of
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.landing import AgentReview, Landing
 from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
@@ -34,7 +34,7 @@ from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.messages.constituent import whatever_of
 from crewlet.turns.pending import PendingTurn
 
-DIFF_CHARS: Final = 24_000
+MAX_DIFF_CHARS: Final = 24_000
 
 # -- its turn --------------------------------------------------------------------------
 
@@ -58,7 +58,8 @@ async def _reviewed_landing(host: Host, handle: str, key: str) -> Landing | None
         return None
     for landing in await LandingStore(host.store).of_item(item.id):
         is_its_reviewer = (
-            landing.opinion is not None and landing.opinion.reviewer == handle != landing.seat
+            landing.agent_review is not None
+            and landing.agent_review.reviewer == handle != landing.seat
         )
         if is_its_reviewer and (landing.open_review or item.assignee != handle):
             return landing
@@ -79,7 +80,7 @@ async def briefing(host: Host, turn: Turn) -> FeatureBriefing:
         return FeatureBriefing()
     repository = await workspaces_of(turn).repository(job_of(turn).spec)
     diff = await diff_of(repository, landing.work.start, landing.head, binary=False)
-    room = DIFF_CHARS
+    room = MAX_DIFF_CHARS
     patches: dict[str, str] = {}
     # The smallest patches get their share first, so that a huge one cannot crowd them out.
     for file in sorted(diff.files, key=lambda one: len(one.patch)):
@@ -133,7 +134,7 @@ def verdict_in(comments: Sequence[CommentView], review: AgentReview) -> AgentRev
     if not answer.choice and not answer.turn:
         is_yes = read_answer(answer.text).answer == "yes"
     own = (one for one in replies if one.by == answer.by and one.number <= answer.number)
-    reason = cut("\n\n".join(one.text for one in own), sentences.REASON_CHARS)
+    reason = cut("\n\n".join(one.text for one in own), sentences.MAX_REASON_CHARS)
     return replace(review, verdict="yes" if is_yes else "no", by=answer.by, reason=reason)
 
 

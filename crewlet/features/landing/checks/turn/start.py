@@ -16,7 +16,7 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.checks.git.trial import workspaces_of
+from crewlet.features.landing.checks.git.runner import workspaces_of
 from crewlet.features.landing.checks.judging.undoing import undone_by
 from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs, sentences
@@ -35,7 +35,7 @@ from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Blocker, Workspace
 
 
-async def find_branches(controller: LandingController, turn: Turn, spec: WorkspaceSpec) -> None:
+async def choose_branches(controller: LandingController, turn: Turn, spec: WorkspaceSpec) -> None:
     """Give the turn the branch of its item, and those of that item's blockers."""
     state = state_of(turn)
     state.merge_of = partial(_merge_of, controller, turn, spec)
@@ -46,7 +46,7 @@ async def find_branches(controller: LandingController, turn: Turn, spec: Workspa
     for other in item.blocked_by:
         if blocker := await read_item(controller.host.state_logs, other.key, stale=True):
             state.blockers.append(await _blocker(controller, blocker))
-            state.blockers += await _help_on(controller, blocker)
+            state.blockers += await _delegated_branches(controller, blocker)
 
 
 async def _merge_of(
@@ -63,7 +63,7 @@ async def _merge_of(
             repository = await workspaces_of(turn).repository(spec)
             if found := await squashed(repository, landing, base):
                 landing = await controller.apply(
-                    landing, inputs.Merged(found, in_turn=False, has_news=True)
+                    landing, inputs.Merged(found, in_turn=False, has_unread_updates=True)
                 )
         return landing.merge
     return None
@@ -85,13 +85,13 @@ async def _blocker(controller: LandingController, item: Detail) -> Blocker:
     return Blocker(item.key, item.state, tuple(names), tuple(starts))
 
 
-async def _help_on(controller: LandingController, item: Detail) -> list[Blocker]:
+async def _delegated_branches(controller: LandingController, item: Detail) -> list[Blocker]:
     """Return the unmerged branches that colleagues have made for the blocking item.
 
     A branch that is no longer open counts as dropped. No new checkout starts from it, and work that
     already contains it is not merged by itself.
     """
-    landings = await controller.store.help_for(item.key)
+    landings = await controller.store.delegated_from(item.key)
     return [
         Blocker(
             item.key,
@@ -126,7 +126,9 @@ async def starting(
                 started = replace(
                     started, has_outsider=has_outsider, conversation=conversation_of(turn)
                 )
-                await _note_consent(controller, turn, await controller.apply(landing, started))
+                await _read_and_apply_consent(
+                    controller, turn, await controller.apply(landing, started)
+                )
                 if landing.state == "merged" and started.tip and not (item and item.undone):
                     await _tell_if_taken_out(turn, spec, landing, started.tip)
         yield
@@ -134,10 +136,12 @@ async def starting(
             with suppress(inputs.Stale):
                 branch = workspace.branch
                 landing = await controller.of_branch(spec.repo, branch, item_of(turn))
-                await controller.apply(landing, inputs.Flagged())
+                await controller.apply(landing, inputs.SafetyStopped())
 
 
-async def _note_consent(controller: LandingController, turn: Turn, landing: Landing) -> None:
+async def _read_and_apply_consent(
+    controller: LandingController, turn: Turn, landing: Landing
+) -> None:
     """Read what people have done, which may end a yes, and of which the agent may be told."""
     recorder = controller.host.find(Recorder)
     if recorder is None or (running := recorder.running.get(turn.turn_id)) is None:
@@ -161,8 +165,8 @@ async def _with_chat(
     if not (chat := conversation_in(turn)):
         return started
     recorder = controller.host.find(Recorder)
-    asked_at = await recorder.task_time(turn) if recorder and not landing.has_edits else None
-    return replace(started, chat=chat, asked_at=asked_at)
+    ordered_at = await recorder.task_time(turn) if recorder and not landing.has_edits else None
+    return replace(started, chat=chat, ordered_at=ordered_at)
 
 
 def lets_outsider_write(company: Company, turn: Turn, spec: WorkspaceSpec) -> bool:
@@ -197,8 +201,10 @@ def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.St
     )
     if item is None:
         return started
-    is_aside = item.assignee not in (turn.seat.handle, None)
-    return replace(started, items=(Item(item_of(turn), item.id),), is_aside=is_aside)
+    is_by_non_assignee = item.assignee not in (turn.seat.handle, None)
+    return replace(
+        started, items=(Item(item_of(turn), item.id),), is_by_non_assignee=is_by_non_assignee
+    )
 
 
 async def _item(controller: LandingController, turn: Turn, spec: WorkspaceSpec) -> Detail | None:

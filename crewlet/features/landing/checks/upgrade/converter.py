@@ -18,21 +18,21 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.broker.coordination.store import Conflict
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import SeatBlocked
-from crewlet.features.landing.checks.background.leftovers import may_have_guests
+from crewlet.features.landing.checks.background.leftovers import may_have_outsider_text
 from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import leftover_rules, rules
 from crewlet.features.landing.checks.machine.inputs import Stranded
 from crewlet.features.landing.checks.machine.landing import Item, Landing, new_landing
 from crewlet.features.landing.checks.machine.transitions import (
-    CUT_CHARS,
-    quoted,
+    CUT_QUOTE_CHARS,
     timestamped,
-    with_words,
+    with_objections_shown,
+    with_quoted_objections,
 )
 from crewlet.features.landing.checks.merging.by_hand import is_merged_or_deleted
 from crewlet.features.landing.checks.people import colleagues
 from crewlet.features.landing.checks.people.requests import asked_merge_of
-from crewlet.features.landing.checks.storage.landings import KEPT, LandingStore
+from crewlet.features.landing.checks.storage.landings import RETENTION, LandingStore
 from crewlet.features.landing.checks.upgrade import records
 from crewlet.features.landing.checks.upgrade.fields import was_overlooked
 from crewlet.features.landing.checks.upgrade.step import SEARCHED, WORK
@@ -59,7 +59,7 @@ class Converter:
         """Convert all. Return False if a repository did not answer, so that a part is left."""
         host = self._host
         searched = await SEARCHED.keys(host.store)
-        for landing in await self._store.search():
+        for landing in await self._store.scan():
             await self._complete(landing, was_searched=landing.seat in searched)
         recorded = await records.by_item(host)
         for run in sorted(await host.runs.all(), key=lambda run: run.opened_at, reverse=True):
@@ -88,11 +88,13 @@ class Converter:
     async def _complete(self, old: Landing, *, was_searched: bool) -> None:
         """Add to a stored landing what its release has not noted."""
         now = self._host.clock.now()
-        new = await self._with_quotes(old) if old.is_open and old.words is None else old
-        if not was_searched and was_overlooked(new) and now - new.changed_at < KEPT:
-            new = timestamped(leftover_rules.with_pass(new), now)
-        if await self._is_unoffered_help(new):
-            new = timestamped(rules.step(new, Stranded((), may_have_guests(self._host))), now)
+        new = await self._with_quotes(old) if old.is_open and old.quoted_objections is None else old
+        if not was_searched and was_overlooked(new) and now - new.changed_at < RETENTION:
+            new = timestamped(leftover_rules.with_unmerged_commit(new), now)
+        if await self._is_forgotten_delegated_work(new):
+            new = timestamped(
+                rules.step(new, Stranded((), may_have_outsider_text(self._host))), now
+            )
         if new != old and old.changed_at <= self._began:
             stored, revision = await self._store.read(old.id)
             if stored == old:
@@ -102,26 +104,36 @@ class Converter:
     async def _with_quotes(self, landing: Landing) -> Landing:
         """Note which acts the request has shown, so that it stays valid.
 
-        Only the tracker has their ids. Such a request has cut each text after CUT_CHARS.
+        Only the tracker has their ids. Such a request has cut each text after CUT_QUOTE_CHARS.
         """
         if not (
             run := landing.request and await self._host.runs.find(landing.seat, landing.request)
         ):
             return landing
-        words = (await read_consent(self._host, landing, exact=False)).words
-        shown = [one for one in words if one.at < run.opened_at and len(one.text) <= CUT_CHARS]
-        return quoted(with_words(replace(landing, words=()), shown), run.opened_at)
+        objections = (await read_consent(self._host, landing, exact=False)).objections
+        shown = [
+            one for one in objections if one.at < run.opened_at and len(one.text) <= CUT_QUOTE_CHARS
+        ]
+        return with_objections_shown(
+            with_quoted_objections(replace(landing, quoted_objections=()), shown), run.opened_at
+        )
 
-    async def _is_unoffered_help(self, landing: Landing) -> bool:
+    async def _is_forgotten_delegated_work(self, landing: Landing) -> bool:
         """Whether an agent did the work for a colleague's item, and no turn will offer it."""
         host = self._host
         spec = host.company().workspaces.get(landing.seat)
-        is_forgotten = landing.is_unmerged and not landing.left_at and landing.state == "passed"
-        if not (spec and spec.merges and is_forgotten and leftover_rules.is_help(landing)):
+        is_forgotten = (
+            landing.is_unmerged and not landing.left_over_at and landing.state == "passed"
+        )
+        if not (
+            spec and spec.merges and is_forgotten and leftover_rules.is_delegated_work(landing)
+        ):
             return False
         if landing.work.verdict != "passed" or not host.is_agent_or_program(landing.seat):
             return False
-        if any(one.state != "closed" for one in await colleagues.unsettled(host, landing)):
+        if any(
+            one.state != "closed" for one in await colleagues.unsettled_questions(host, landing)
+        ):
             return False
         return not await is_merged_or_deleted(host, landing)
 
@@ -151,9 +163,16 @@ class Converter:
                 return False
             if is_used:
                 blank = new_landing(spec.repo, seat, branch)
-                is_aside = seat not in records.assignees_of(item)
+                is_by_non_assignee = seat not in records.assignees_of(item)
                 own = (Item(item.key, item.id),)
-                await self._add(replace(blank, items=own, made_for=item.id, is_aside=is_aside))
+                await self._add(
+                    replace(
+                        blank,
+                        items=own,
+                        made_for_item=item.id,
+                        is_by_non_assignee=is_by_non_assignee,
+                    )
+                )
         return True
 
     async def _add(self, new: Landing) -> None:

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.features.approvals.approvals import run_id_of
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.landing import ENDED, NEVER, Landing, Pass
-from crewlet.features.landing.checks.machine.snapshot import head_of
+from crewlet.features.landing.checks.machine.landing import ENDED_STATES, NEVER, Landing, Pass
+from crewlet.features.landing.checks.machine.snapshot_rules import head_of
 from crewlet.features.landing.checks.machine.transitions import (
     suspending_auto_merge,
     with_act,
@@ -38,13 +38,15 @@ def upgraded(fields: dict[str, Any]) -> Landing:
     fields = _with_waivers_in_lines(fields)
     kept = {name: one for name, one in fields.items() if name not in ("yes", "words", "refused")}
     landing = with_made_for(_with_acts(msgspec.convert(kept, Landing), fields))
-    if landing.pull is not None and landing.pull.compared.doubt == _FOREIGN:
+    if landing.pull is not None and landing.pull.compared.why_needs_person == _FOREIGN:
         compared = replace(landing.pull.compared, has_foreign=True)
         landing = replace(landing, pull=replace(landing.pull, compared=compared))
-    if landing.has_had_yes and landing.check is not None:
+    if landing.was_head_approved and landing.check is not None:
         landing = with_check(landing, replace(landing.check, under_yes=True))
     if landing.state == "waiting" and landing.check is not None:
-        landing = replace(landing, offer=_WORDS_STAND.sub("", landing.check.obstacle).strip())
+        landing = replace(
+            landing, request_reason=_WORDS_STAND.sub("", landing.check.obstacle).strip()
+        )
     return _with_pass(landing if "claim" in fields else _from_flags(landing, fields))
 
 
@@ -61,22 +63,22 @@ def _with_waivers_in_lines(fields: dict[str, Any]) -> dict[str, Any]:
 def _with_acts(landing: Landing, fields: dict[str, Any]) -> Landing:
     """Turn the conclusions that releases up to 0.11.0 stored into the acts that give them."""
     if fields.get("is_only_asked"):
-        landing = replace(landing, needs_person="", asked=landing.needs_person)
+        landing = replace(landing, why_needs_person="", why_auto_asks=landing.why_needs_person)
     if fields.get("yes_ended") or fields.get("said") or (fields.get("words") and not landing.items):
         # A chat's held landing must not expire.
         landing = suspending_auto_merge(landing, fields.get("yes_ended", ""))
     for name in filter(fields.get, ("go_ahead", "last_yes", "yes")):
-        landing = with_act(landing, _yes(fields[name]))
+        landing = with_act(landing, _approval(fields[name]))
     if at := fields.get("refused_at"):
         stop = Act(effect="stop", by=fields.get("stopped_by", ""), at=datetime.fromisoformat(at))
         landing = with_act(landing, stop)
     yes = fields.get("yes")
     is_yes = yes and not yes.get("has_words")  # up to 0.9.1, a review with text could be a yes
     refused = tuple(filter(None, [fields.get("refused")]))
-    return replace(landing, yes=_yes(fields["yes"]) if is_yes else None, refused=refused)
+    return replace(landing, approval=_approval(fields["yes"]) if is_yes else None, refused=refused)
 
 
-def _yes(fields: dict[str, Any]) -> Act:
+def _approval(fields: dict[str, Any]) -> Act:
     """Return a stored yes. It names no acts, so it holds unless words have come since."""
     is_own = fields.get("is_comment", False)
     known = {name: fields[name] for name in fields.keys() - {"is_comment"}}
@@ -105,8 +107,8 @@ def _from_flags(landing: Landing, fields: dict[str, Any]) -> Landing:
         landing = with_act(landing, Act(effect="stop", by="", at=landing.changed_at))
     if fields.get("must_claim"):
         return landing
-    if landing.is_offered and landing.state not in ENDED:
-        landing = replace(landing, claim=landing.head)
+    if landing.is_proposed and landing.state not in ENDED_STATES:
+        landing = replace(landing, claimed_commit=landing.head)
     if not (by := fields.get("approved_by")):
         return landing
     yes = Act(
@@ -114,15 +116,17 @@ def _from_flags(landing: Landing, fields: dict[str, Any]) -> Landing:
         by=by,
         commit=landing.head,
         at=landing.changed_at,
-        position=max((item.read for item in landing.items), default=0),
-        despite=pull.get("outranked", ""),
-        waives=head_of(landing).waiver,
+        position=max((item.read_position for item in landing.items), default=0),
+        overridden_hold=pull.get("outranked", ""),
+        ci_waiver=head_of(landing).waiver,
     )
     if _has_no_turn_since_its_request(landing):
-        return replace(with_act(landing, yes), yes=yes)
+        return replace(with_act(landing, yes), approval=yes)
     # 0.4.0 kept the yes if a person then wrote "no" and the agent claimed again. The landing does
     # not say when the yes came, so all words on its items end it. Those in a chat are not known.
-    return replace(landing, yes=replace(yes, at=NEVER, position=0)) if landing.items else landing
+    return (
+        replace(landing, approval=replace(yes, at=NEVER, position=0)) if landing.items else landing
+    )
 
 
 def _has_no_turn_since_its_request(landing: Landing) -> bool:
@@ -131,17 +135,17 @@ def _has_no_turn_since_its_request(landing: Landing) -> bool:
     A request's id derives from the last turn that has answered, so it is computed again and
     compared.
     """
-    parts = (landing.id, landing.source.turn_key, landing.head, str(landing.requests - 1))
-    return landing.answered == run_id_of("approval", *parts)
+    parts = (landing.id, landing.last_turn.turn_key, landing.head, str(landing.requests - 1))
+    return landing.answered_request == run_id_of("approval", *parts)
 
 
 def was_overlooked(landing: Landing) -> bool:
     """Whether passed work without an open item was put aside, but not noted as `unmerged`."""
     if (
-        landing.unmerged
+        landing.unmerged_commit
         or landing.check is None
         or landing.check.verdict != "passed"
-        or not landing.is_unattended
+        or not landing.has_no_open_item
     ):
         return False
     is_meant_to_merge = bool(landing.check.obstacle)  # with `merge: off` there is no obstacle
@@ -149,9 +153,9 @@ def was_overlooked(landing: Landing) -> bool:
 
 
 def with_made_for(landing: Landing) -> Landing:
-    """Fill in `made_for`, which 0.4.0 lacks. The branch's name decides: `crewlet/SEAT/...`."""
+    """Fill in `made_for_item`, which 0.4.0 lacks. The branch's name decides: `crewlet/SEAT/...`."""
     seat = landing.branch.removeprefix("crewlet/").partition("/")[0]
-    for item in () if landing.made_for else landing.items:
+    for item in () if landing.made_for_item else landing.items:
         if landing.branch in branches_of(seat, f"{TRACKER}:{item.key}"):
-            return replace(landing, made_for=item.id)
+            return replace(landing, made_for_item=item.id)
     return landing

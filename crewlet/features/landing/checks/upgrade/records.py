@@ -12,7 +12,7 @@ from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import Item, Landing, LastTurn, State
 from crewlet.features.landing.checks.machine.transitions import on_item
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.landing.checks.upgrade.fields import with_made_for
 from crewlet.features.landing.checks.upgrade.step import WORK
@@ -53,14 +53,14 @@ async def from_work(host: Host, item: Detail, work: Work, repo: str) -> Landing:
         repo=repo,
         work=work,
         state=_STATES.get(work.verdict, "pushed"),
-        is_aside=work.seat not in assignees_of(item),
+        is_by_non_assignee=work.seat not in assignees_of(item),
         starts=(work.start,) if work.start else (),
         items=await _items(host, (item.key,), "", host.clock.now()),
-        mender="person",
+        fixer="person",
     )
     origin = on_item(Origin(turn_id=landing.id), item.key)
     source = LastTurn(origin=origin, conversation=origin.conversation_identity, turn_key=landing.id)
-    return with_made_for(replace(landing, source=source))
+    return with_made_for(replace(landing, last_turn=source))
 
 
 async def from_request(
@@ -73,7 +73,7 @@ async def from_request(
         start=asked.start,
         head=asked.commit,
         file_count=len(asked.files) + asked.more_files,
-        check=Finding(verdict="passed", head=asked.commit, text=asked.check),
+        check=CheckResult(verdict="passed", head=asked.commit, text=asked.check),
     )
     for one in (one for key in asked.items[:1] for one in recorded.get(key, ())):
         if (one.branch, one.head, one.verdict) == (asked.branch, asked.commit, "passed"):
@@ -84,12 +84,12 @@ async def from_request(
         repo=host.company().workspaces[run.handle].repo,
         work=work,
         state="waiting",
-        claim=asked.commit,
+        claimed_commit=asked.commit,
         base=asked.base,
         starts=(asked.start,),
         items=await _items(host, asked.items, "review", read_at),
-        source=await _source_of_run(host, run),
-        needs_person=sentences.ASKED_BEFORE,
+        last_turn=await _source_of_run(host, run),
+        why_needs_person=sentences.ASKED_BEFORE,
         request=run.run_id,
         requests=asked.earlier + 1,
     )
@@ -101,7 +101,7 @@ def replaces(built: Landing, stored: Landing) -> bool:
     if not built.request:
         return bool(built.head) and not stored.head
     is_merged = stored.state == "merged" and stored.head == built.head
-    return not is_merged and built.request not in (stored.request, stored.answered)
+    return not is_merged and built.request not in (stored.request, stored.answered_request)
 
 
 def on_top_of(built: Landing, stored: Landing) -> Landing:
@@ -109,11 +109,11 @@ def on_top_of(built: Landing, stored: Landing) -> Landing:
     return replace(
         built,
         base=built.base or stored.base,
-        made_for=stored.made_for or built.made_for,
-        is_aside=stored.is_aside,
+        made_for_item=stored.made_for_item or built.made_for_item,
+        is_by_non_assignee=stored.is_by_non_assignee,
         starts=(*stored.starts, *built.starts),
-        needs_person=stored.needs_person or built.needs_person,
-        asked=stored.asked,
+        why_needs_person=stored.why_needs_person or built.why_needs_person,
+        why_auto_asks=stored.why_auto_asks,
     )
 
 
@@ -145,5 +145,5 @@ async def _source_of_run(host: Host, run: Run) -> LastTurn:
         turn_key=run.run_id,
         began=run.opened_at,
         is_trusted=saved is not None and saved.insiders,
-        posts=host.company().posts_answers(run.handle),
+        posts_answer=host.company().posts_answers(run.handle),
     )

@@ -14,7 +14,7 @@ from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.landing.forge import issues
 from crewlet.features.landing.forge.intake.filing import author_of
 from crewlet.features.landing.forge.intake.poll_context import PollContext
-from crewlet.features.landing.forge.links import ForgeLink, WrittenYes
+from crewlet.features.landing.forge.links import ApprovalComment, ForgeLink
 from crewlet.features.landing.forge.posts import PostDigest, digests_of
 from crewlet.features.landing.polling.deliveries import Delivery, seconds
 from crewlet.features.landing.polling.other_posts import ENTRY
@@ -36,16 +36,16 @@ class EditFinder:
         self._thread = thread
         self._item = item
 
-    async def take_text(self) -> None:
+    async def copy_text_edits(self) -> None:
         link = await self._context.links.of_item(self._item.id)
         listed = self._thread.issue
         if listed and self._thread.number == link.issue:
-            if not link.is_strangers and link.wording != issues.digest_of_issue(listed):
-                await self._take_issue(link)
+            if not link.is_by_stranger and link.issue_digest != issues.digest_of_issue(listed):
+                await self._copy_issue_edit(link)
         elif self._thread.number == link.pull and listed.get("state") == "open":
-            await self._take_description(link.description)
+            await self._copy_description_edit(link.description)
 
-    async def _take_issue(self, link: ForgeLink) -> None:
+    async def _copy_issue_edit(self, link: ForgeLink) -> None:
         """Copy the new text of a writer's issue.
 
         The forge does not name the editor, and only for a writer's issue must that be a writer too.
@@ -57,12 +57,12 @@ class EditFinder:
         if await context.people.access_of(author_of(issue)) != "writer":
             return
         digest = issues.digest_of_issue(issue)
-        if link.wording not in ("", digest):  # with '', no earlier text is known to compare
+        if link.issue_digest not in ("", digest):  # with '', no earlier text is known to compare
             edit = self._edit(digest, author_of(issue), seconds(issue, "updated_at"))
-            await self._copy_edit(edit, issues.edit_of(issue), is_writers=True)
-        await context.links.change(self._item.id, lambda link: replace(link, wording=digest))
+            await self._copy_edit(edit, issues.edit_of(issue), is_collaborator=True)
+        await context.links.change(self._item.id, lambda link: replace(link, issue_digest=digest))
 
-    async def _take_description(self, known: PostDigest) -> None:
+    async def _copy_description_edit(self, known: PostDigest) -> None:
         """Copy the pull request's new description, unless only apps have edited it."""
         context, number = self._context, self._thread.number
         if known.digest == issues.digest_of_body(fields.text(self._thread.issue, "body")):
@@ -76,16 +76,16 @@ class EditFinder:
             since = max(known.changed_at, seconds(pull, "created_at"))
             edits = await context.forge.description_edits(number, since)
             text = issues.description_of(pull)
-            is_writers = await self._only_writers_can_edit(pull)
+            is_collaborator = await self._only_writers_can_edit(pull)
             for login, at in ({UNNAMED: new.changed_at} if edits is None else edits).items():
                 edit = self._edit(new.digest, login, at)
-                if login == UNNAMED or not is_writers:  # no review can take such a note back
-                    hidden = "" if is_writers else text
+                if login == UNNAMED or not is_collaborator:  # no review can take such a note back
+                    hidden = "" if is_collaborator else text
                     await self._copy_edit(
-                        edit, text.partition("\n")[0], is_writers=False, hidden=hidden
+                        edit, text.partition("\n")[0], is_collaborator=False, hidden=hidden
                     )
-                if is_writers:
-                    await self._copy_edit(edit, text, is_writers=True)
+                if is_collaborator:
+                    await self._copy_edit(edit, text, is_collaborator=True)
         await context.links.change(self._item.id, lambda link: replace(link, description=new))
 
     async def _only_writers_can_edit(self, pull: Payload) -> bool:
@@ -94,21 +94,21 @@ class EditFinder:
         is_own = author == await self._context.forge.me()
         return is_own or await self._context.people.access_of(author) in ("writer", "agent")
 
-    async def take_yeses(self) -> None:
+    async def record_changed_approvals(self) -> None:
         """Note each yes in a comment that no longer stands as it was written."""
         context, number = self._context, self._thread.number
         link = await context.links.of_item(self._item.id)
         lost = _edited_or_deleted(
-            [one for one in link.yeses if one.number == number], self._thread.history
+            [one for one in link.approval_comments if one.number == number], self._thread.history
         )
         if not lost:
             return
         # Another reader may have copied the yes after this thread was read.
         lost = _edited_or_deleted(lost, await context.history(number))
-        for yes in lost:
+        for approval in lost:
             act = Act(
                 effect="words",
-                by=yes.by,
+                by=approval.by,
                 at=context.host.clock.now(),
                 text=f"(their yes on #{number} was edited or deleted)",
                 operation="forge.edit",
@@ -116,7 +116,10 @@ class EditFinder:
             await context.host.use(Recorder).record_on_item(self._item.id, act)
         await context.links.change(
             self._item.id,
-            lambda link: replace(link, yeses=tuple(one for one in link.yeses if one not in lost)),
+            lambda link: replace(
+                link,
+                approval_comments=tuple(one for one in link.approval_comments if one not in lost),
+            ),
         )
 
     def _edit(self, name: str, login: str, at: float) -> Delivery:
@@ -125,15 +128,17 @@ class EditFinder:
         return Delivery(f"{self._item.id}-{number}-{login}-{name}", at, ENTRY, payload)
 
     async def _copy_edit(
-        self, edit: Delivery, text: str, *, is_writers: bool, hidden: str = ""
+        self, edit: Delivery, text: str, *, is_collaborator: bool, hidden: str = ""
     ) -> None:
-        copying = await self._context.copying(edit, self._item)
+        copying = await self._context.copier_for(edit, self._item)
         with suppress(Rejected):  # the item was purged
-            await copying.of_act(
-                text, self._context.op_id(edit), is_writers=is_writers, hidden=hidden
+            await copying.copy_act(
+                text, self._context.op_id(edit), is_collaborator=is_collaborator, hidden=hidden
             )
 
 
-def _edited_or_deleted(yeses: list[WrittenYes], history: list[Delivery]) -> list[WrittenYes]:
-    standing = {(id, one.digest) for id, one in digests_of(history).items()} if yeses else set()
-    return [one for one in yeses if (one.post, one.digest) not in standing]
+def _edited_or_deleted(
+    approvals: list[ApprovalComment], history: list[Delivery]
+) -> list[ApprovalComment]:
+    standing = {(id, one.digest) for id, one in digests_of(history).items()} if approvals else set()
+    return [one for one in approvals if (one.post, one.digest) not in standing]

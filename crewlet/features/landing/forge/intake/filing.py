@@ -50,7 +50,7 @@ class IssueFiler:
         self._people = context.people
         self._company = context.company
 
-    async def take(self, event: Delivery, item: Detail | None) -> None:
+    async def apply(self, event: Delivery, item: Detail | None) -> None:
         """Apply one event of a thread. `item` is the thread's item, if it has one yet."""
         action = event.payload["action"]
         if event.event == "issues" and action in HAND_OVERS:
@@ -91,7 +91,7 @@ class IssueFiler:
             return
         if await self._is_overruled(event, item):
             return
-        if not await self._context.is_writers(event):
+        if not await self._context.check_collaborator(event):
             is_taken = item is not None and item.state in OPEN_STATES
             if not is_taken and await self._context.needs_role(sender_of(event)):
                 await missing_roles.say_not_taken(self._forge, event)
@@ -146,16 +146,16 @@ class IssueFiler:
         """Create the issue's item for `seat`, quoting the writers' comments so far."""
         issue = event.payload["issue"]
         author = author_of(issue)
-        is_strangers = await self._people.access_of(author) != "writer"
-        if is_strangers and not (issue := await self._as_handed_over(event, seat)):
+        is_by_stranger = await self._people.access_of(author) != "writer"
+        if is_by_stranger and not (issue := await self._as_handed_over(event, seat)):
             return
         earlier = await self._posts(number_of(event), before=event)
         quoted, omitted = await self._of_writers(earlier)
         comments = [*map(post_of, quoted)]
         new = CreateItem(
-            title=issues.title_of(issue, is_strangers=is_strangers),
+            title=issues.title_of(issue, is_by_stranger=is_by_stranger),
             body=issues.body_of(
-                issue, comments, omitted, is_strangers=is_strangers, vendor=self._address.vendor
+                issue, comments, omitted, is_by_stranger=is_by_stranger, vendor=self._address.vendor
             ),
             project=self._company.project_of(seat),
             assignee=seat,
@@ -164,15 +164,15 @@ class IssueFiler:
         # The turn may start before the link is stored, so the item's author must show a guest.
         logins = [author, sender_of(event), *map(author_of, comments)]
         by = max(map(self._people.author, logins), key=lambda person: person.guest)
-        by = replace(by, outsider=is_strangers)  # items that are filed for it inherit this
+        by = replace(by, outsider=is_by_stranger)  # items that are filed for it inherit this
         # Each try quotes these posts anew, so a crash after this write loses none.
         await self._links.add_digests(self._address, number_of(event), digests_of(earlier))
         if item := await self._board.file(new, by, self._context.op_id(event)):
             for one in quoted:  # the quotes are a part of the task, but a no counts however early
                 if read_comment(fields.text(post_of(one), "body")).meaning == "no":
                     await self._context.record(one, {item.key: True})
-            await self._link(event, item, issue, is_strangers=is_strangers)
-            await self._say_unset(event, comments if is_strangers else [issue, *comments])
+            await self._link(event, item, issue, is_by_stranger=is_by_stranger)
+            await self._say_unset(event, comments if is_by_stranger else [issue, *comments])
 
     async def _say_unset(self, event: Delivery, quoted: Sequence[Payload]) -> None:
         """If one of these texts has `crewlet automerge`, say that it has come too early."""
@@ -193,21 +193,23 @@ class IssueFiler:
             return issue
         filed = await self._board.with_reference(fields.text(issue, "html_url"))
         if filed and filed.state in OPEN_STATES and filed.body.startswith(issues.source_of(issue)):
-            await self._link(event, filed, issue, is_strangers=True)  # an earlier try has filed it
+            await self._link(
+                event, filed, issue, is_by_stranger=True
+            )  # an earlier try has filed it
         else:
             await self._links.withhold(self._address, number_of(event))
             await hand_over.ask_again(self._forge, self._board, seat, latest)
         return {}
 
     async def _link(
-        self, event: Delivery, item: Detail, issue: Payload, *, is_strangers: bool
+        self, event: Delivery, item: Detail, issue: Payload, *, is_by_stranger: bool
     ) -> None:
         """Store that the item belongs to the event's issue, in both directions."""
         number = number_of(event)
         facts = {"repository": repository_key(self._address), "issue": number, "replies_to": number}
-        facts |= {"handed_by": sender_of(event), "wording": issues.digest_of_issue(issue)}
+        facts |= {"handed_by": sender_of(event), "issue_digest": issues.digest_of_issue(issue)}
         await self._links.change(
-            item.id, lambda link: replace(link, **facts, is_strangers=is_strangers)
+            item.id, lambda link: replace(link, **facts, is_by_stranger=is_by_stranger)
         )
         await self._links.attach(self._address, number, item.key)
 
@@ -218,7 +220,7 @@ class IssueFiler:
 
     async def _of_writers(self, posts: Sequence[Delivery]) -> tuple[list[Delivery], int]:
         """Return the writers' posts that have a text, and how many such posts others wrote."""
-        posts = [one for one in posts if issues.words_of(post_of(one))]
+        posts = [one for one in posts if issues.copied_text_of(post_of(one))]
         kept = [one for one in posts if await self._people.access_of(sender_of(one)) == "writer"]
         return kept, len(posts) - len(kept)
 
@@ -245,14 +247,14 @@ class IssueFiler:
         if item.state != "dropped" or self._context.ages.precedes_drop(event.at, item):
             return
         is_open = (await self._forge.pull(number_of(event))).state == "open"
-        if is_open and await self._context.is_writers(event):
+        if is_open and await self._context.check_collaborator(event):
             await self._reopen(event, item, item.assignee)
 
     async def _reopen(self, event: Delivery, item: Detail, seat: str | None) -> None:
         """Reopen the item, and quote in one comment what writers posted while it was closed."""
         quoted, omitted = await self._of_writers(await self._missed(event, item))
         link = await self._links.of_item(item.id)
-        has_guest = any(self._people.author(sender_of(one)).guest for one in quoted)
+        has_outsider_text = any(self._people.author(sender_of(one)).guest for one in quoted)
         # If the agent's replies have not gone to the forge so far, they start only after a quote.
         is_private = not (link.replies_to or quoted)
         # Stored before the reopening, so that after a crash the node can tell what it has quoted.
@@ -267,7 +269,7 @@ class IssueFiler:
             item.id,
             lambda link: replace(
                 link,
-                has_guest=link.has_guest or has_guest,
+                has_outsider_text=link.has_outsider_text or has_outsider_text,
                 replies_to=link.replies_to if is_private else number_of(event),
                 quoted=record if quoted else None,
             ),

@@ -8,7 +8,7 @@ from collections import defaultdict
 from crewlet.features.landing.checks.lineage.ancestors import Ancestors, roots_of
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.snapshot import pull_of
+from crewlet.features.landing.checks.machine.snapshot_rules import pull_of
 from crewlet.features.landing.forge.forges import Forges, seats_by_repository
 from crewlet.features.landing.forge.intake.reading import Intake
 

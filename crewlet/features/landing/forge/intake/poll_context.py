@@ -10,7 +10,7 @@ from crewlet.features.landing.forge.ages import AgeRules
 from crewlet.features.landing.forge.copying import PostCopier, number_of, sender_of
 from crewlet.features.landing.forge.forges import Forges, seats_by_repository
 from crewlet.features.landing.forge.links import CURSORS, repository_key
-from crewlet.features.landing.forge.ordering import most_ahead
+from crewlet.features.landing.forge.ordering import max_clock_offset
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.posts import post_of
 from crewlet.features.landing.forge.tracker import ForgeTracker
@@ -43,7 +43,7 @@ class PollContext:
             host.clock,
             name="items",
             cursors=CURSORS,
-            all_words=True,
+            with_all_acts=True,
         )
 
     @property
@@ -65,7 +65,7 @@ class PollContext:
             one for one in history if post_of(one) and not await self.forge.is_own(post_of(one))
         ]
 
-    async def copying(self, one: Delivery, item: Detail) -> PostCopier:
+    async def copier_for(self, one: Delivery, item: Detail) -> PostCopier:
         return PostCopier(self._forges, self.forge, self.people, one, item, await self.forge.me())
 
     async def record(self, post: Delivery, keys: Mapping[str, bool]) -> None:
@@ -77,14 +77,14 @@ class PollContext:
             act = Act(
                 effect="words",
                 by=by.name,
-                at=datetime.fromtimestamp(post.at, UTC) - most_ahead(self.forge.api.skew),
+                at=datetime.fromtimestamp(post.at, UTC) - max_clock_offset(self.forge.api.skew),
                 text=f"(wrote at {fields.short(post_of(post), 'html_url')})",
                 is_cut=True,
                 thread=number_of(post),
             )
-            await record_on_named(self.host, keys, act, issues.all_words_of(post_of(post)))
+            await record_on_named(self.host, keys, act, issues.whole_text_of(post_of(post)))
 
-    async def is_writers(self, one: Delivery) -> bool:
+    async def check_collaborator(self, one: Delivery) -> bool:
         """Whether the sender may push or has a role. If that is unknown, tell an approver."""
         if await self.needs_role(sender_of(one)):
             await missing_roles.ask_for_role(

@@ -19,14 +19,14 @@ from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.recording.mentions import keys_of
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge import acts, issues, posts
-from crewlet.features.landing.forge.copying import MAX_COUNTED, sender_of
+from crewlet.features.landing.forge.copying import MAX_REMEMBERED_POSTS, sender_of
 from crewlet.features.landing.forge.description import commit_title
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.intake.edits import EditFinder
 from crewlet.features.landing.forge.intake.filing import ENDINGS, HAND_OVERS, IssueFiler, has_quoted
 from crewlet.features.landing.forge.intake.poll_context import PollContext
 from crewlet.features.landing.forge.links import ForgeLink
-from crewlet.features.landing.forge.people import ONLY_HOLDING
+from crewlet.features.landing.forge.people import MAY_ONLY_OBJECT
 from crewlet.features.landing.forge.posts import PostDigest, PostDigests
 from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.features.landing.polling.cursors import Cursor
@@ -59,9 +59,9 @@ class Intake:
         """Apply all threads that have changed. A thread that fails is noted in `failures`."""
         cursor = await self._cursor()
         was_behind = set(cursor.behind)  # the threads that an earlier poll has left unfinished
-        await self._context.poller.poll(cursor, self._take, failures, self._open_threads)
+        await self._context.poller.poll(cursor, self._apply_thread, failures, self._open_threads)
         if cursor.behind.keys() - was_behind - failures.reasons.keys():
-            self._forges.news += 1  # a hand-over was put off (NotYet), so poll again soon
+            self._forges.wakeups += 1  # a hand-over was put off (NotYet), so poll again soon
 
     async def catch_up(self, numbers: Sequence[int]) -> None:
         """Apply all that these threads have and their items lack, without waiting for a poll.
@@ -79,14 +79,14 @@ class Intake:
                         raise PostFailed("refused", "the token cannot see it among the issues")
                     else:  # it was deleted, and so was any yes on it
                         thread = Thread(number, {}, [], cursor)
-                    await self._take(thread)
-                    await self._note_if_closed(thread)
+                    await self._apply_thread(thread)
+                    await self._record_posts_if_closed(thread)
                 except NotYet:
                     raise Stale("its pull request has ended") from None
         if failures.reasons:
             raise PostFailed("refused", failures.summary())
 
-    async def _note_if_closed(self, thread: Thread) -> None:
+    async def _record_posts_if_closed(self, thread: Thread) -> None:
         """Note the new posts on a closed item's thread, which get no copy and wake no agent.
 
         They still count against work that descends from the item.
@@ -98,8 +98,8 @@ class Intake:
         for one in posts.unread(
             await context.posts_in(thread.history), known, context.ages.on_forge
         ):
-            if await context.people.access_of(sender_of(one.post)) in ("writer", *ONLY_HOLDING):
-                await (await context.copying(one.post, item)).note()
+            if await context.people.access_of(sender_of(one.post)) in ("writer", *MAY_ONLY_OBJECT):
+                await (await context.copier_for(one.post, item)).record_without_copy()
                 await self._links.add_digests(self._address, thread.number, one.digests)
 
     async def _is_pull(self, number: int) -> bool:
@@ -128,7 +128,9 @@ class Intake:
         """
         items = await self._items()
         filings = (datetime.fromisoformat(item.opened_at) for item in items.values())
-        start = min(self._context.ages.first_look(), max(filings, default=self._context.ages.now))
+        start = min(
+            self._context.ages.first_read_start(), max(filings, default=self._context.ages.now)
+        )
         if items:
             log.warning("forge_cursor_missing", repo=self._address.name, reads_from=str(start))
         await self._forge.repository()  # any response tells the client the forge's time
@@ -149,7 +151,7 @@ class Intake:
 
     # -- one thread ---------------------------------------------------------------------
 
-    async def _take(self, thread: Thread) -> None:
+    async def _apply_thread(self, thread: Thread) -> None:
         """Apply a thread's posts and events to its item.
 
         Their order matters, because a post is copied only while the item is open. So the posts
@@ -158,34 +160,34 @@ class Intake:
         events = [
             (index, one)
             for index, one in enumerate(thread.history)
-            if one.payload["action"] in _EVENTS and thread.is_news(one)
+            if one.payload["action"] in _EVENTS and thread.is_new(one)
         ]
         has_hand_over = any(one.payload["action"] in HAND_OVERS for _, one in events)
         if has_hand_over and (item := await self._context.item_of(thread.number)):
             await self._filing.expect_pull_followed(item)
         for index, event in events:
-            await self._take_posts(thread, thread.history[:index])
-            await self._take_event(thread, event)
-        refusal = await self._take_posts(thread, thread.history)
+            await self._copy_posts(thread, thread.history[:index])
+            await self._apply_event(thread, event)
+        refusal = await self._copy_posts(thread, thread.history)
         if item := await self._context.item_of(thread.number):
             edits = EditFinder(self._context, thread, item)
             if _is_open(item):
-                await self._take_acts(thread, item)
-                await edits.take_text()
-            await edits.take_yeses()
+                await self._copy_acts(thread, item)
+                await edits.copy_text_edits()
+            await edits.record_changed_approvals()
         if refusal:
             raise PostFailed("refused", refusal)
 
-    async def _take_event(self, thread: Thread, event: Delivery) -> None:
+    async def _apply_event(self, thread: Thread, event: Delivery) -> None:
         item = await self._context.item_of(thread.number)
         await self._context.host.disabled.confirm()
         try:
-            await self._filing.take(event, item)
+            await self._filing.apply(event, item)
         except (Rejected, ValueError) as error:  # it would hold up all later events
             log.error("forge_event_refused", number=thread.number, error=str(error))
         thread.mark_done(event)
 
-    async def _take_posts(self, thread: Thread, history: Sequence[Delivery]) -> str:
+    async def _copy_posts(self, thread: Thread, history: Sequence[Delivery]) -> str:
         """Copy the new posts of `history` to the item. Return why one could not be, or ''."""
         all_posts = await self._context.posts_in(history)
         item = await self._context.item_of(thread.number) if all_posts else None
@@ -195,8 +197,8 @@ class Intake:
         elif item is not None and _is_open(item):
             refusal = await self._copy_unread(thread, all_posts, item)
         for one in all_posts:
-            if thread.is_news(one) and not _is_open(item):  # a copy names the other items itself
-                text = issues.all_words_of(posts.post_of(one))
+            if thread.is_new(one) and not _is_open(item):  # a copy names the other items itself
+                text = issues.whole_text_of(posts.post_of(one))
                 await self._context.record(one, keys_of(text, self._context.company))
             thread.mark_done(one)
         return refusal
@@ -243,18 +245,18 @@ class Intake:
         """Copy one post to the item if a writer wrote it. A stranger's is only counted."""
         context = self._context
         await context.host.disabled.confirm()
-        copying = await context.copying(post, item)
-        if await context.people.access_of(sender_of(post)) in ONLY_HOLDING:
-            await copying.note()
-        if await context.is_writers(post):
+        copier = await context.copier_for(post, item)
+        if await context.people.access_of(sender_of(post)) in MAY_ONLY_OBJECT:
+            await copier.record_without_copy()
+        if await context.check_collaborator(post):
             timing = context.ages.timing_of(
-                post.at, item, is_news=thread.is_news(post), read_until=thread.cursor.since
+                post.at, item, is_new=thread.is_new(post), read_until=thread.cursor.since
             )
-            await copying.of_writer(context.op_id(post), timing)
+            await copier.copy_post(context.op_id(post), timing)
         else:
             await self._links.change(item.id, lambda link: _with_omitted(link, post))
 
-    async def _take_acts(self, thread: Thread, item: Detail) -> None:
+    async def _copy_acts(self, thread: Thread, item: Detail) -> None:
         """Copy new acts without a text, such as labels, to the item.
 
         They are remembered among the thread's digests, like posts, so that each is copied once.
@@ -268,19 +270,19 @@ class Intake:
             for one in (landing.pull.title, commit_title(landing))
         }
         vendor, filed_at = self._address.vendor, context.ages.filed(item)
-        found = acts.words_among(vendor, thread.history, filed_at, self._seat_for, titles)
+        found = acts.objections_among(vendor, thread.history, filed_at, self._seat_for, titles)
         known = (await self._links.digests(self._address, thread.number) if found else None) or {}
         for one in (one for one in found if one.id not in known):
             await context.host.disabled.confirm()
             access = await context.people.access_of(sender_of(one))
-            if access == "writer" or access in ONLY_HOLDING:
-                copying = await context.copying(one, item)
-                is_writers = access == "writer"
-                text = acts.text_of(one, thread.number, is_writers=is_writers)
-                whole = acts.text_of(one, thread.number, is_writers=True)
+            if access == "writer" or access in MAY_ONLY_OBJECT:
+                copier = await context.copier_for(one, item)
+                is_collaborator = access == "writer"
+                text = acts.text_of(one, thread.number, is_collaborator=is_collaborator)
+                whole = acts.text_of(one, thread.number, is_collaborator=True)
                 with suppress(Rejected):  # the item was purged
-                    await copying.of_act(
-                        text, context.op_id(one), is_writers=is_writers, hidden=whole
+                    await copier.copy_act(
+                        text, context.op_id(one), is_collaborator=is_collaborator, hidden=whole
                     )
             new_digests = {one.id: PostDigest("", one.at)}
             await self._links.add_digests(self._address, thread.number, new_digests)
@@ -299,7 +301,7 @@ def _known_by_time(
     """
     copied = {one.at.timestamp() for one in link.copies}
     until = filed_at + AT_ONCE_S if thread.number == link.issue else 0
-    old = (one for one in all_posts if not thread.is_news(one))
+    old = (one for one in all_posts if not thread.is_new(one))
     return posts.digests_of(one for one in old if one.at in copied or one.at <= until)
 
 
@@ -310,4 +312,4 @@ def _is_open(item: Detail | None) -> bool:
 def _with_omitted(link: ForgeLink, one: Delivery) -> ForgeLink:
     """Note a stranger's post as omitted, so that the status comment can count it."""
     id = one.id.partition(EDITED_AT)[0]
-    return replace(link, omitted=tuple(dict.fromkeys([*link.omitted, id]))[:MAX_COUNTED])
+    return replace(link, omitted=tuple(dict.fromkeys([*link.omitted, id]))[:MAX_REMEMBERED_POSTS])

@@ -10,7 +10,7 @@ from crewlet.agents.workspaces.lost import NODE_EMAIL
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.company import Company
 from crewlet.company.sections.forge import CI_FILES
-from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.checks.git.runner import Tips
 from crewlet.features.landing.checks.machine.pull import Comparison
 from crewlet.features.landing.checks.machine.sentences import FOREIGN
 from crewlet.features.landing.forge.markup import closed_by
@@ -26,14 +26,16 @@ async def compare(
     """
     span = f"{tips.base}..{tips.head}"
     authors = await repository.git("log", "--format=%an <%ae>", span, "--")
-    has_foreign = not all(is_agents(author, company) for author in set(authors.splitlines()))
+    has_foreign = not all(is_agent_author(author, company) for author in set(authors.splitlines()))
     return Comparison(
         head=tips.head,
         base=tips.base,
         conflicts=await _conflicts(repository, tips),
         has_ci_files=bool(await repository.git("ls-tree", tips.base, "--", *CI_FILES)),
         has_foreign=has_foreign,
-        doubt=FOREIGN if has_foreign else await _doubt(repository, span, issues),
+        why_needs_person=FOREIGN
+        if has_foreign
+        else await _why_needs_person(repository, span, issues),
     )
 
 
@@ -46,7 +48,7 @@ async def _conflicts(repository: Repository, tips: Tips) -> bool:
     return False
 
 
-def is_agents(author: str, company: Company) -> bool:
+def is_agent_author(author: str, company: Company) -> bool:
     """Whether a commit's `author`, as `NAME <ADDRESS>`, is an agent or the node.
 
     The name must match too, because an agent may use the address of a person's account.
@@ -64,7 +66,7 @@ def _as_in_git(name: str) -> str:
     return name.replace("<", "").replace(">", "").strip(" .,:;\"'\\")
 
 
-async def _doubt(repository: Repository, span: str, issues: Collection[int]) -> str:
+async def _why_needs_person(repository: Repository, span: str, issues: Collection[int]) -> str:
     """Return why the commits need a person if one of them closes another issue, or else ''."""
     messages = await repository.git("log", "--format=%B", span, "--")
     if others := sorted(set(closed_by(messages)) - {f"#{number}" for number in issues}):

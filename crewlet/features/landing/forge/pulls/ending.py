@@ -37,7 +37,7 @@ async def ending_of(visit: Visit, found: PullRequest) -> Ended:
     pull_ref = f"refs/pull/{found.number}/head"
     refs = await repository.fetch(landing.branch, found.base, also=pull_ref)
     merge = MergeRecord(refs.get(pull_ref, found.head), found.merge)
-    ended = replace(ended, found=replace(found, head=merge.head))
+    ended = replace(ended, pull_request=replace(found, head=merge.head))
     if not await repository.has(merge.head):
         return ended
     if merge.head != landing.head and await repository.has(merge.commit):
@@ -47,7 +47,7 @@ async def ending_of(visit: Visit, found: PullRequest) -> Ended:
         return ended
     text = sentences.came_late(tip, landing.branch if HEADS + landing.branch in refs else "")
     await unless_refused(visit.forge.comment_once(found.number, verdict_of(text), f"late-{tip}"))
-    return replace(ended, late=tip, note=text)
+    return replace(ended, late_commit=tip, note=text)
 
 
 async def _work_of(repository: Repository, landing: Landing, merge: MergeRecord) -> Work:

@@ -9,11 +9,11 @@ from crewlet.features.landing.checks.background.lander import check_again, job_f
 from crewlet.features.landing.checks.machine import pull_inputs, queue
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.pull import Due, PullRequest
-from crewlet.features.landing.checks.machine.pull_rules import is_read
-from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
+from crewlet.features.landing.checks.machine.pull_rules import needs_full_read
+from crewlet.features.landing.checks.machine.snapshot_rules import head_of, pull_of
 from crewlet.features.landing.checks.machine.verdict import one_line
 from crewlet.features.landing.checks.merging.merger import Merger
-from crewlet.features.landing.checks.merging.moves import take_moves
+from crewlet.features.landing.checks.merging.moves import apply_moves_back
 from crewlet.features.landing.forge import description
 from crewlet.features.landing.forge.intake.lineage import read_again
 from crewlet.features.landing.forge.pulls import presenting, queueing, reading, reviewers
@@ -28,7 +28,7 @@ from crewlet.storage.statelog.envelope import OPERATOR, Author
 MAX_STEPS: Final = 5
 """The most rounds of reading and acting in one visit. The base may move during each check."""
 
-REASON_CHARS: Final = 300
+MAX_REASON_CHARS: Final = 300
 
 
 class OpenPullDriver:
@@ -69,43 +69,43 @@ class OpenPullDriver:
         must_leave = visit.is_in_turn or queue.must_leave(visit.landing)
         if must_leave:
             await queueing.leave_forges_queue(visit)
-        found = await self._forge.pull(visit.pull.number)
-        if found.state == "open" and await self._is_dropped():
+        pull_request = await self._forge.pull(visit.pull.number)
+        if pull_request.state == "open" and await self._is_dropped():
             await queueing.leave_forges_queue(visit)  # `give_up` may not close it
-            await presenting.give_up(visit, found, self._merger)
-            closed = replace(found, state="closed")
+            await presenting.give_up(visit, pull_request, self._merger)
+            closed = replace(pull_request, state="closed")
             await visit.apply(pull_inputs.Ended(closed, at=visit.host.clock.now()))
             return ""
-        if found.state != "open":
-            await self._end(found)
+        if pull_request.state != "open":
+            await self._end(pull_request)
             return ""
-        is_judged = is_read(visit.landing) and not visit.is_in_turn
-        await presenting.follow_title(visit, found)
+        is_judged = needs_full_read(visit.landing) and not visit.is_in_turn
+        await presenting.follow_title(visit, pull_request)
         if is_judged:
-            subjects = await visit.subjects()
-            seen = await self._judge(found, exact=False)
-            must_leave_now = not must_leave and queue.must_leave(visit.landing, seen)
+            linked_items = await visit.linked_items()
+            snapshot = await self._judge(pull_request, exact=False)
+            must_leave_now = not must_leave and queue.must_leave(visit.landing, snapshot)
             if must_leave_now and await queueing.leave_forges_queue(visit):
-                seen = await self._judge(found, exact=False)
-            await reviewers.request_review(visit, seen, subjects)
+                snapshot = await self._judge(pull_request, exact=False)
+            await reviewers.request_review(visit, snapshot, linked_items)
         return visit.pull.due if is_judged else ""
 
-    async def _judge(self, found: PullRequest, *, exact: bool) -> pull_inputs.PullSnapshot:
+    async def _judge(self, pull_request: PullRequest, *, exact: bool) -> pull_inputs.PullSnapshot:
         """Read CI, reviews and items, and apply the rules. Return what was read.
 
         Raises Stale if a turn or a person has changed the landing meanwhile.
         """
         visit = self._visit
-        subjects = await visit.subjects()
-        seen = await reading.read(
-            visit.host, self._forge, visit.landing, found, subjects, exact=exact
+        linked_items = await visit.linked_items()
+        snapshot = await reading.read(
+            visit.host, self._forge, visit.landing, pull_request, linked_items, exact=exact
         )
-        seen = await queueing.with_queue_position(visit, seen)
-        await take_moves(self._controller, visit.landing, exact=exact)
+        snapshot = await queueing.with_queue_position(visit, snapshot)
+        await apply_moves_back(self._controller, visit.landing, exact=exact)
         async with self._controller.locked(visit.landing) as apply:
             self._expect_unchanged()
-            visit.landing = await apply(seen)
-        return seen
+            visit.landing = await apply(snapshot)
+        return snapshot
 
     def _expect_unchanged(self) -> None:
         """Raise Stale if the landing has changed since this visit read it, or a turn has it."""
@@ -120,27 +120,28 @@ class OpenPullDriver:
         """
         visit = self._visit
         for exact in (False, True):  # an exact read costs a write, so it only confirms
-            if any(one.item.state != "dropped" for one in await visit.subjects(exact=exact)):
+            if any(one.item.state != "dropped" for one in await visit.linked_items(exact=exact)):
                 return False
         return bool(visit.landing.items)
 
-    async def _end(self, found: PullRequest) -> None:
+    async def _end(self, pull_request: PullRequest) -> None:
         """Record that the pull request was merged or closed, and close its items.
 
         They are closed with a person's role, so that their running turns end and can push no more.
         """
         visit = self._visit
         by = Author(name=self._forge.address.vendor, role=OPERATOR, machine=True)
-        was_dropped = found.state == "closed" and visit.landing.state == "withdrawn"
+        was_dropped = pull_request.state == "closed" and visit.landing.state == "withdrawn"
         async with self._controller.locked(visit.landing) as apply:
-            for one in await visit.subjects(exact=True):
+            for one in await visit.linked_items(exact=True):
                 if one.item.state in OPEN_STATES and not was_dropped:
                     change = UpdateItem(
-                        key=one.item.key, state="done" if found.state == "merged" else "dropped"
+                        key=one.item.key,
+                        state="done" if pull_request.state == "merged" else "dropped",
                     )
                     await visit.tracker.write(UPDATE, change, by)
             visit.landing = await apply(None)
-            visit.landing = await apply(await ending_of(visit, found))
+            visit.landing = await apply(await ending_of(visit, pull_request))
 
     # -- what may be due ----------------------------------------------------------------
 
@@ -156,7 +157,7 @@ class OpenPullDriver:
         tips = await merger.fetch(visit.landing.base)
         if not tips.head or not tips.base:
             raise GitFailed(f"the branch {tips.base_name if tips.head else tips.branch} is gone")
-        issues = [one.link.issue for one in await visit.subjects()]
+        issues = [one.link.issue for one in await visit.linked_items()]
         compared = await compare(
             await merger.runner.repository(), tips, visit.host.company(), issues
         )
@@ -175,33 +176,33 @@ class OpenPullDriver:
         The landing is locked from the last look at it until the forge has answered.
         """
         visit = self._visit
-        subjects = await visit.subjects()
-        issues = [one.link.issue for one in subjects if one.link.issue]
+        linked_items = await visit.linked_items()
+        issues = [one.link.issue for one in linked_items if one.link.issue]
         messages = await presenting.commit_messages(visit)
         await read_again(visit.forges, visit.landing)
-        found = await self._forge.pull(visit.pull.number)
-        if found.state != "open":
+        pull_request = await self._forge.pull(visit.pull.number)
+        if pull_request.state != "open":
             return
-        seen = await self._judge(found, exact=True)
+        snapshot = await self._judge(pull_request, exact=True)
         if visit.pull.due != "merge":
             return
         landing = visit.landing
-        title = f"{found.title} (#{found.number})"
-        message = description.message_of(landing, found.title, messages, issues)
+        title = f"{pull_request.title} (#{pull_request.number})"
+        message = description.message_of(landing, pull_request.title, messages, issues)
         async with self._controller.locked(landing) as apply:
             self._expect_unchanged()
             await self._controller.check_fence()
             result = await self._forge.merge(
-                found, title, message, waives_ci=bool(head_of(landing).waiver)
+                pull_request, title, message, waives_ci=bool(head_of(landing).waiver)
             )
             if result.outcome != "merged":
-                result = replace(result, reason=one_line(result.reason, REASON_CHARS))
-                visit.landing = await apply(pull_inputs.Postponed(seen.at, result, seen))
-            elif (found := await self._forge.pull(found.number)).state == "merged":
+                result = replace(result, reason=one_line(result.reason, MAX_REASON_CHARS))
+                visit.landing = await apply(pull_inputs.Postponed(snapshot.at, result, snapshot))
+            elif (pull_request := await self._forge.pull(pull_request.number)).state == "merged":
                 visit.landing = await apply(
-                    pull_inputs.Ended(replace(found, head=landing.head), seen)
+                    pull_inputs.Ended(replace(pull_request, head=landing.head), snapshot)
                 )
-                visit.forges.news += 1  # this wakes the next pull request in the queue
+                visit.forges.wakeups += 1  # this wakes the next pull request in the queue
         if pull_of(visit.landing).due == "update":
             await self._update()
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.lineage.ancestors import roots_of
 from crewlet.features.landing.checks.machine import pull_inputs
 from crewlet.features.landing.checks.machine.inputs import Stale
-from crewlet.features.landing.checks.machine.landing import ENDED, Item
+from crewlet.features.landing.checks.machine.landing import ENDED_STATES, Item
 from crewlet.features.landing.checks.machine.pull import PullRequest
 from crewlet.features.landing.checks.storage.acts import ORIGINS, key_of
 from crewlet.features.landing.forge import description
@@ -52,8 +52,8 @@ async def open_once(visit: Visit) -> None:
             await Intake(visit.forges, visit.forge).catch_up([found.number])
             await _point_to_successor(visit, found)
         await visit.apply(pull_inputs.Opened(found))
-    elif visit.landing.state in ENDED:
-        await visit.apply(pull_inputs.Left())
+    elif visit.landing.state in ENDED_STATES:
+        await visit.apply(pull_inputs.PullDetached())
 
 
 async def close_duplicates(visit: Visit) -> None:
@@ -109,12 +109,12 @@ async def _reopen(visit: Visit) -> PullRequest | None:
 
 
 async def _open(visit: Visit) -> PullRequest:
-    subjects = await visit.subjects(exact=True)
-    title = description.commit_title(visit.landing) or description.title_of(subjects)
+    linked_items = await visit.linked_items(exact=True)
+    title = description.commit_title(visit.landing) or description.title_of(linked_items)
     title = title or visit.landing.branch[:MAX_TITLE]
     await visit.apply(pull_inputs.Opening(visit.host.clock.now(), title))
     landing = visit.landing
-    body = description.body_of(landing, subjects)
+    body = description.body_of(landing, linked_items)
     await _note_description(visit, body)
     return await visit.forge.open_pull(landing.branch, landing.base, title, body)
 
@@ -142,7 +142,7 @@ async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
         # The node has opened it and missed the reply. A person may have edited the body since.
         return
     if found.state == "open" and description.START not in found.body:
-        body = description.body_of(visit.landing, await visit.subjects(), found.body)
+        body = description.body_of(visit.landing, await visit.linked_items(), found.body)
         is_written = await unless_refused(visit.forge.edit_pull(found.number, body=body))
         await _note_description(visit, body if is_written else found.body)
 
@@ -150,7 +150,7 @@ async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
 async def _link(visit: Visit, found: PullRequest) -> None:
     """Link the pull request and its items to each other."""
     address = visit.forge.address
-    for item in reversed([one.item for one in await visit.subjects(exact=True)]):
+    for item in reversed([one.item for one in await visit.linked_items(exact=True)]):
         await visit.forges.links.change(
             item.id, partial(_with_pull, repository_key(address), found.number)
         )
@@ -172,7 +172,11 @@ async def _file_item(visit: Visit) -> None:
     """File an item for work that has none, so that reviews and failures can reach the agent."""
     landing = visit.landing
     subject = next((one.subject for one in landing.work.commits), "")
-    where = f"for {landing.helps}" if landing.helps else f"in {landing.source.conversation}"
+    where = (
+        f"for {landing.delegated_from}"
+        if landing.delegated_from
+        else f"in {landing.last_turn.conversation}"
+    )
     new = CreateItem(
         title=(subject or landing.branch)[:MAX_TITLE],
         body=printable(f"{landing.seat} did this {where}.\n\n{landing.answer}"),
@@ -181,18 +185,18 @@ async def _file_item(visit: Visit) -> None:
         state="review",
         references=(landing.branch,),
     )
-    op_id = visit.tracker.op_id(landing.source.began, landing.id, landing.source.turn_key)
+    op_id = visit.tracker.op_id(landing.last_turn.began, landing.id, landing.last_turn.turn_key)
     # Record the conversation that the item comes from, so that objections there still count.
     origin = next(
-        one for one in roots_of(landing) if one.conversation == landing.source.conversation
+        one for one in roots_of(landing) if one.conversation == landing.last_turn.conversation
     )
     await ORIGINS.put(visit.host.store, key_of(_node(visit).turn), origin)
     if (item := await visit.tracker.file(new, _node(visit), op_id)) is None:
         raise Stale("its item was purged")
     # The colleague's item had an outsider's text, so the new item gets the same limit on tools.
-    if landing.helps and not landing.source.is_trusted:
-        await visit.forges.links.change(item.id, lambda link: replace(link, has_guest=True))
-    await visit.apply(pull_inputs.Filed(Item(item.key, item.id, claim="done")))
+    if landing.delegated_from and not landing.last_turn.is_trusted:
+        await visit.forges.links.change(item.id, lambda link: replace(link, has_outsider_text=True))
+    await visit.apply(pull_inputs.Filed(Item(item.key, item.id, claimed_state="done")))
 
 
 def _node(visit: Visit) -> Author:
@@ -202,5 +206,8 @@ def _node(visit: Visit) -> Author:
     """
     landing = visit.landing
     return Author(
-        name=NODE, role=SYSTEM, seat=landing.seat, turn=landing.source.origin.turn_id or landing.id
+        name=NODE,
+        role=SYSTEM,
+        seat=landing.seat,
+        turn=landing.last_turn.origin.turn_id or landing.id,
     )

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from crewlet.features.landing.checks.machine.pull import PullRequest
-from crewlet.features.landing.checks.machine.pull_inputs import Titled
+from crewlet.features.landing.checks.machine.pull_inputs import TitleChanged
 from crewlet.features.landing.checks.merging.merger import Merger
 from crewlet.features.landing.forge import description
 from crewlet.features.landing.forge.pulls.comparison import compare
@@ -32,7 +32,7 @@ async def follow_title(visit: Visit, found: PullRequest) -> None:
         return
     if found.title != title:
         await unless_refused(visit.forge.edit_pull(found.number, title=title))
-    await visit.apply(Titled(title))
+    await visit.apply(TitleChanged(title))
 
 
 async def commit_messages(visit: Visit) -> list[str]:

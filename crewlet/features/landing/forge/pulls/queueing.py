@@ -16,28 +16,28 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine import queue
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull_inputs import Dequeued, PullSnapshot
-from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
+from crewlet.features.landing.checks.machine.snapshot_rules import head_of, pull_of
 from crewlet.features.landing.checks.machine.verdict import one_line
 from crewlet.features.landing.forge.forges import seats_by_repository
 from crewlet.features.landing.forge.links import repository_key
 from crewlet.features.landing.forge.pulls.visit import Visit
 from crewlet.features.outbound.failure import PostFailed
 
-FAILURE_CHARS: Final = 300
+MAX_FAILURE_CHARS: Final = 300
 
 
-async def with_queue_position(visit: Visit, seen: PullSnapshot) -> PullSnapshot:
-    """Return a copy of `seen` that says whether another pull request is ahead in our queue.
+async def with_queue_position(visit: Visit, snapshot: PullSnapshot) -> PullSnapshot:
+    """Return a copy of `snapshot` that says whether another pull request is ahead in our queue.
 
     The other branches are read only if this one is queued or is otherwise ready to merge.
     """
     is_in_queue = _is_in_queue(visit.landing) or _is_in_queue(
-        queue.after_reading(visit.landing, seen)
+        queue.after_reading(visit.landing, snapshot)
     )
     if not is_in_queue:
-        return seen
+        return snapshot
     waits_in_queue = await _is_another_ahead(visit)
-    return replace(seen, waits_in_queue=waits_in_queue, at=visit.host.clock.now())
+    return replace(snapshot, waits_in_queue=waits_in_queue, at=visit.host.clock.now())
 
 
 async def is_overtaken(visit: Visit) -> bool:
@@ -61,7 +61,7 @@ async def leave_forges_queue(visit: Visit) -> bool:
     try:
         has_left = await visit.forge.leave_queue(number, head.queue_request)
     except PostFailed as failure:
-        await visit.apply(Dequeued(one_line(str(failure), FAILURE_CHARS)))
+        await visit.apply(Dequeued(one_line(str(failure), MAX_FAILURE_CHARS)))
         marker = f"queued-{head.queued_since.timestamp():.0f}"
         with suppress(PostFailed):  # the person also learns it from the item
             await visit.forge.comment_once(number, queue.still_in_queue(visit.landing), marker)

@@ -39,12 +39,14 @@ async def resume(forges: Forges, work: PendingTurn, event: Notification) -> str:
             continue
         if landing.seat != seat or landing.state != "withdrawn":
             continue
-        words = await HoldFinder(forges.host, seat, exact=True).words(key, landing.items[0].read)
-        has_news = bool(words) or not _only_reopens(item, event)
+        updates = await HoldFinder(forges.host, seat, exact=True).updates_for_agent(
+            key, landing.items[0].read_position
+        )
+        has_unread_updates = bool(updates) or not _only_reopens(item, event)
         with suppress(PostFailed, Stale):  # after these errors, the event wakes the agent
             async with forges.of(seat) as forge:
                 found = await forge.pull(landing.pull.number)
-            resumed = await controller.apply(landing, Reopened(found, has_news))
+            resumed = await controller.apply(landing, Reopened(found, has_unread_updates))
             return "its pull request goes on unchanged" if resumed.is_claimed else ""
     return ""
 

@@ -7,9 +7,9 @@ from msgspec import Struct
 
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import ReviewRequest
-from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot, Requested
-from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
-from crewlet.features.landing.forge.description import Subject
+from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot, ReviewRequested
+from crewlet.features.landing.checks.machine.snapshot_rules import head_of, pull_of
+from crewlet.features.landing.forge.description import LinkedItem
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.pulls.visit import Visit
 from crewlet.features.landing.forge.vendors.client import unless_refused
@@ -22,24 +22,28 @@ class WantedReviewers(Struct, frozen=True):
     each: bool = False
 
 
-def is_persons_turn(landing: Landing, seen: PullSnapshot) -> bool:
+def is_persons_turn(landing: Landing, snapshot: PullSnapshot) -> bool:
     """Whether the pull request waits only for a person: it is current, green and no draft."""
     waits = (
         landing.state == "submitted" and landing.hold is not None and landing.hold.code == "review"
     )
-    is_green = head_of(landing).green_since is not None or bool(landing.yes and landing.yes.waives)
-    is_current = seen.found.head == landing.head and seen.found.base == landing.base
+    is_green = head_of(landing).green_since is not None or bool(
+        landing.approval and landing.approval.ci_waiver
+    )
+    is_current = (
+        snapshot.pull_request.head == landing.head and snapshot.pull_request.base == landing.base
+    )
     return (
         (waits or landing.state == "waiting")
         and is_green
         and is_current
-        and not seen.found.is_draft
+        and not snapshot.pull_request.is_draft
     )
 
 
 def wanted_for(
     landing: Landing,
-    seen: PullSnapshot,
+    snapshot: PullSnapshot,
     candidates: Sequence[str],
     read: Collection[int | None],
     objectors: Sequence[str] = (),
@@ -50,7 +54,7 @@ def wanted_for(
     - `read` has the ids of the reviews that the agent has read.
     - `objectors` has the login of each person in `Objections.reviewers`, or '' if they have none.
     """
-    reviews = [one for one in seen.reviews if not one.is_agents]
+    reviews = [one for one in snapshot.reviews if not one.is_by_agent]
     if objections := [one for one in reviews if not one.approves]:
         # Ask again only those whose request for changes has had a new commit, or was read.
         answered = [one.by for one in objections if one.commit != landing.head or one.id in read]
@@ -59,12 +63,12 @@ def wanted_for(
     # Do not ask anyone who has approved, even an earlier commit. The branch's protection may still
     # count that approval, and on Gitea a new request would void it.
     approvers = [one.by for one in reviews if pull.may_count(one)]
-    unfit = {login.casefold() for login in ("", seen.found.author, *approvers)}
+    unfit = {login.casefold() for login in ("", snapshot.pull_request.author, *approvers)}
     has_unfit_objector = any(one.casefold() in unfit for one in objectors)
     # With `needs_approver`, no review can be the yes. It takes an approver's command or comment.
     needs_approver = landing.needs_approver or has_unfit_objector or pull.objections.needs_approver
-    lacks_yes = landing.state == "waiting" and not (head_of(landing).waiver or needs_approver)
-    if not (lacks_yes or pull.lacks_approval or (pull.merge == "off" and not reviews)):
+    lacks_approval = landing.state == "waiting" and not (head_of(landing).waiver or needs_approver)
+    if not (lacks_approval or pull.lacks_approval or (pull.merge == "off" and not reviews)):
         return None
     if objectors and not (needs_approver or landing.approved_by):
         return WantedReviewers(tuple(objectors), each=True)
@@ -73,27 +77,29 @@ def wanted_for(
     )
 
 
-async def request_review(visit: Visit, seen: PullSnapshot, subjects: Sequence[Subject]) -> None:
+async def request_review(
+    visit: Visit, snapshot: PullSnapshot, linked_items: Sequence[LinkedItem]
+) -> None:
     """Ask for the reviews that are wanted, unless the same request was already made.
 
-    `subjects` must be read before `seen`. Then each review that they list has either been read by
-    the agent, or shows in `seen` as a hold.
+    `linked_items` must be read before `snapshot`. Then each review that they list has either been
+    read by the agent, or shows in `snapshot` as a hold.
     """
     landing = visit.landing
-    if not is_persons_turn(landing, seen):
+    if not is_persons_turn(landing, snapshot):
         return
-    read = {copy.review for one in subjects for copy in one.link.copies}
+    read = {copy.review for one in linked_items for copy in one.link.copies}
     people = People(visit.host.company(), visit.forge, visit.host.disabled)
     logins = map(people.login_of, visit.pull.objections.reviewers)
     objectors = ["" if people.is_disabled(one) else one for one in logins]
-    wanted = wanted_for(landing, seen, _candidates(visit, subjects), read, objectors)
+    wanted = wanted_for(landing, snapshot, _candidates(visit, linked_items), read, objectors)
     made = visit.pull.review_request  # the node's last request for reviews, or None
     if wanted is None:
         if made is not None:
-            await visit.apply(Requested(None))
+            await visit.apply(ReviewRequested(None))
         return
     wanted = WantedReviewers(tuple(filterfalse(people.is_disabled, wanted.logins)), wanted.each)
-    after = max((one.id for one in seen.reviews if one.by in wanted.logins), default=0)
+    after = max((one.id for one in snapshot.reviews if one.by in wanted.logins), default=0)
     if made and (made.commit, made.after, made.tried) == (landing.head, after, wanted.logins):
         return
     is_open = made is not None and made.commit == landing.head and after <= made.after
@@ -102,15 +108,15 @@ async def request_review(visit: Visit, seen: PullSnapshot, subjects: Sequence[Su
         asked = wanted.logins
     else:
         asked = await _ask(visit, wanted, after)
-    await visit.apply(Requested(ReviewRequest(landing.head, after, wanted.logins, asked)))
+    await visit.apply(ReviewRequested(ReviewRequest(landing.head, after, wanted.logins, asked)))
 
 
-def _candidates(visit: Visit, subjects: Sequence[Subject]) -> list[str]:
+def _candidates(visit: Visit, linked_items: Sequence[LinkedItem]) -> list[str]:
     """Return the logins of those who handed the issues to the agent, and then the approvers'."""
     company = visit.host.company()
     approvers = filter(None, map(company.seat, company.approvers_of(visit.landing.seat)))
     logins = (seat.account(f"{visit.forge.address.vendor}_login") for seat in approvers)
-    return [*(one.link.handed_by for one in subjects), *logins]
+    return [*(one.link.handed_by for one in linked_items), *logins]
 
 
 async def _ask(visit: Visit, wanted: WantedReviewers, after: int) -> tuple[str, ...]:

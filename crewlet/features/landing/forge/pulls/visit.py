@@ -3,9 +3,9 @@
 from crewlet.features.landing.checks.machine.inputs import Input
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import Pull
-from crewlet.features.landing.checks.machine.snapshot import pull_of
+from crewlet.features.landing.checks.machine.snapshot_rules import pull_of
 from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
-from crewlet.features.landing.forge.description import Subject
+from crewlet.features.landing.forge.description import LinkedItem
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.links import ForgeLink, repository_key
 from crewlet.features.landing.forge.tracker import ForgeTracker
@@ -39,7 +39,7 @@ class Visit:
     async def apply(self, input: Input | None = None) -> None:
         self.landing = await self.controller.apply(self.landing, input)
 
-    async def subjects(self, *, exact: bool = False) -> list[Subject]:
+    async def linked_items(self, *, exact: bool = False) -> list[LinkedItem]:
         """Return the branch's items, each with its link to an issue and a pull request.
 
         A link into another repository is blanked, because its numbers mean nothing in this one.
@@ -51,6 +51,6 @@ class Visit:
                 continue
             link = await self.forges.links.of_item(item.id)
             if link.repository != repository_key(self.forge.address):
-                link = ForgeLink(is_strangers=link.is_strangers)
-            found.append(Subject(item, link))
+                link = ForgeLink(is_by_stranger=link.is_by_stranger)
+            found.append(LinkedItem(item, link))
         return found

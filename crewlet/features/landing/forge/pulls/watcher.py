@@ -21,7 +21,7 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.verdict import one_line
 from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
 from crewlet.features.landing.forge.forges import Forges, reason_of
-from crewlet.features.landing.forge.pulls.following import REASON_CHARS, OpenPullDriver
+from crewlet.features.landing.forge.pulls.following import MAX_REASON_CHARS, OpenPullDriver
 from crewlet.features.landing.forge.pulls.opening import open_once
 from crewlet.features.landing.forge.pulls.visit import Visit
 from crewlet.features.landing.forge.vendors import times
@@ -35,13 +35,13 @@ log = structlog.get_logger(__name__)
 class _Situation(NamedTuple):
     """What is watched between two visits. If any of it changes, the next visit comes at once.
 
-    `landing` is None once its pull request has ended. `news` is a
+    `landing` is None once its pull request has ended. `wakeups` is a
     counter that a webhook or a merge raises.
     """
 
     landing: Landing | None
     is_in_turn: bool
-    news: int
+    wakeups: int
 
 
 class PullWatcher:
@@ -65,7 +65,7 @@ class PullWatcher:
                     tasks.pop(id).result()  # raises the task's error, if it had one
                 for id in filter(self._followed, self._controller.landings.keys() - tasks.keys()):
                     tasks[id] = asyncio.create_task(self._follow(id), name="pull request")
-                await asyncio.sleep(times.HASTENED_S)
+                await asyncio.sleep(times.MIN_READ_GAP_S)
         finally:
             await cancel_and_wait(*tasks.values())
 
@@ -88,14 +88,14 @@ class PullWatcher:
             ).total_seconds() > times.QUIET_AFTER_S
             end = self._clock.monotonic() + (times.QUIET_READ_S if is_quiet else times.READ_S)
             while self._clock.monotonic() < end:
-                await asyncio.sleep(times.HASTENED_S)
+                await asyncio.sleep(times.MIN_READ_GAP_S)
                 # The visit's own change of the landing is no reason for another visit.
                 if self._situation(landing) != before._replace(landing=landing):
                     break
 
     def _situation(self, landing: Landing) -> _Situation:
         return _Situation(
-            self._followed(landing.id), is_in_turn(self._controller, landing), self._forges.news
+            self._followed(landing.id), is_in_turn(self._controller, landing), self._forges.wakeups
         )
 
     async def _try_visit(self, landing: Landing) -> Landing:
@@ -105,7 +105,7 @@ class PullWatcher:
         except Stale:
             return landing
         except _ERRORS as error:
-            reason = one_line(reason_of(error), REASON_CHARS)
+            reason = one_line(reason_of(error), MAX_REASON_CHARS)
             is_refusal = isinstance(error, PostFailed) and error.kind != "outage"
             is_lasting = is_refusal or bool(getattr(error, "fix", ""))
         log.warning("pull_request_not_followed", branch=landing.branch, error=reason)

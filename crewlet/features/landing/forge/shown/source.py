@@ -11,7 +11,7 @@ from typing import Any, Final
 from markdown_it.common.utils import normalizeReference
 from markdown_it.token import Token
 
-from crewlet.features.landing.forge.shown import doubts
+from crewlet.features.landing.forge.shown import ambiguities
 from crewlet.features.landing.forge.shown.page import BLOCK, LEFT_OUT
 from crewlet.features.landing.forge.shown.parser import MAX_DEPTH, parser
 from crewlet.features.outbound.formatting.meter import TooCostlyError
@@ -33,7 +33,7 @@ _ATTRIBUTES: Final = re.compile(r"\{(?:[#.]|[\w -]++=).*")
 """Attributes such as `{#id}` at the end of a heading, which Gitea does not show."""
 
 
-class _DoubtError(Exception):
+class _AmbiguousBlockError(Exception):
     """The forge may read this block differently, and so all that follows it."""
 
 
@@ -48,7 +48,7 @@ def as_html(text: str, *, may_be_gitea: bool) -> str:
     try:
         return _Source(text, may_be_gitea).html().replace("\r", "\n")
     except TooCostlyError:
-        return escape(doubts.before_markup(text))
+        return escape(ambiguities.before_markup(text))
 
 
 class _Source:
@@ -62,7 +62,7 @@ class _Source:
 
     def __init__(self, text: str, may_be_gitea: bool) -> None:
         self._may_be_gitea = may_be_gitea
-        start = text[: doubts.MAX_CHARS]
+        start = text[: ambiguities.MAX_CHARS]
         self._unparsed = text[len(start) :]
         self._lines = start.split("\n")
         self._html = [f"{escape(line)}\n" for line in self._lines]
@@ -94,33 +94,33 @@ class _Source:
                 footnote = range(start, end)
             try:
                 self._convert_block(index, start, end)
-            except _DoubtError:
+            except _AmbiguousBlockError:
                 del self._html[start:]
                 rest = "\n".join(self._lines[start:]) + self._unparsed
-                return LEFT_OUT if start in footnote else doubts.before_markup(rest)
+                return LEFT_OUT if start in footnote else ambiguities.before_markup(rest)
         return self._unparsed and LEFT_OUT
 
     def _convert_block(self, index: int, start: int, end: int) -> None:
-        """Convert the token `index`, which covers the lines `start:end`. Raises _DoubtError."""
+        """Convert the token `index`, on the lines `start:end`. Raises _AmbiguousBlockError."""
         token, parent = self._tokens[index], self._tokens[index - 1]
         if token.level >= MAX_DEPTH - 1:
-            raise _DoubtError
+            raise _AmbiguousBlockError
         is_cut = self._unparsed and end >= len(self._lines) - 1
         if is_cut and token.type in ("inline", "tr_open"):
-            raise _DoubtError
+            raise _AmbiguousBlockError
         match token.type:
             case "fence":
                 opening = self._lines[start].removesuffix(token.info)
                 language = _LANGUAGE.findall(token.info)[0]
                 self._put(start, start + 1, BLOCK + escape(opening + language))
             case "code_block" if parent.type == "table_close" and self._lines[start - 1].strip():
-                raise _DoubtError  # Gitea takes it for a row
+                raise _AmbiguousBlockError  # Gitea takes it for a row
             case "definition" if parent.type == "footnote_open":
-                raise _DoubtError
+                raise _AmbiguousBlockError
             case "definition":
                 self._html[start:end] = [""] * (end - start)
             case "html_block" if self._may_be_gitea and _NO_GITEA_BLOCK.match(token.content):
-                raise _DoubtError
+                raise _AmbiguousBlockError
             case "html_block":
                 self._put(start, end, token.content.removesuffix("\n"))
             case "tr_open":
@@ -145,8 +145,8 @@ class _Source:
     def _paragraph(self, token: Token, parent: Token, start: int, end: int) -> str:
         """Return a paragraph or heading as HTML, with the `#`, `-` or `>` before each line."""
         text = token.content
-        if self._may_be_gitea and doubts.starts_gitea_block(text):
-            raise _DoubtError
+        if self._may_be_gitea and ambiguities.starts_gitea_block(text):
+            raise _AmbiguousBlockError
         if self._may_be_gitea and parent.type == "heading_open" and text.endswith("}"):
             text = _ATTRIBUTES.sub("", text)
         pairs = zip(self._lines[start:end], token.content.split("\n"), strict=False)
@@ -159,11 +159,11 @@ class _Source:
         return re.sub(r"\A|[\r\n]", marked, self._inline(text))
 
     def _inline(self, text: str) -> str:
-        if doubts.is_too_deep(text):
-            raise _DoubtError
+        if ambiguities.is_too_deep(text):
+            raise _AmbiguousBlockError
         spans = parser().inline.parse(text, parser(), self._env, [])
-        if doubts.may_hide(text, spans, may_be_gitea=self._may_be_gitea):
-            raise _DoubtError
+        if ambiguities.may_hide(text, spans, may_be_gitea=self._may_be_gitea):
+            raise _AmbiguousBlockError
         return "".join(self._spelled(spans))
 
     def _spelled(self, spans: Sequence[Token]) -> Iterator[str]:

@@ -66,7 +66,7 @@ class Gitea(Forge):
         answer = await self._get(f"/git/{name}")
         for ref in answer if isinstance(answer, list) else [answer]:
             if fields.text(ref, "ref") == name and (shown := fields.name(ref, "object", "sha")):
-                return replace(found, shown=shown)
+                return replace(found, displayed_commit=shown)
         raise PostFailed("refused", f"gitea does not say which commit #{number} shows")
 
     async def pulls_of(self, branch: str, since: datetime) -> list[PullRequest]:

@@ -315,8 +315,8 @@ def _grouped(found: Iterable[Payload], *paths: tuple[str, ...]) -> Iterator[list
     return map(results.newest_first, groups.values())
 
 
-def _refusal(said: str) -> MergeResult:
+def _refusal(message: str) -> MergeResult:
     """Classify a refused merge by GitHub's message, because no field tells the causes apart."""
-    if "Base branch was modified" in said:
+    if "Base branch was modified" in message:
         return MergeResult("later")
-    return MergeResult("rebase" if "can't be rebased" in said else "refused", said)
+    return MergeResult("rebase" if "can't be rebased" in message else "refused", message)

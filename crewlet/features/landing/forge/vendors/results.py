@@ -150,11 +150,11 @@ class Workflow:
         parts = [_part_of(whole, one) for one in jobs if not is_skipped(one)]
         if _is_of_review(run) and whole.state != "running" and not parts:
             return
-        troubles = [one for one in parts if one.state != "green" and one.name not in self._tested]
+        not_passed = [one for one in parts if one.state != "green" and one.name not in self._tested]
         # Without such jobs, the run itself is the result if it is the newest, or if it has not
         # passed and lists no jobs.
         stands_alone = not self.results or (not jobs and whole.state != "green")
-        self.results += troubles or ([whole] if stands_alone else [])
+        self.results += not_passed or ([whole] if stands_alone else [])
         tested = [one.name for one in parts if one.state != "cancelled"]
         self._tested.update(tested)
         self.is_complete = whole.state != "cancelled" and len(tested) == len(jobs)

@@ -8,7 +8,7 @@ QUIET_AFTER_S: Final = 3600.0
 QUIET_READ_S: Final = 300.0
 """A pull request that has not changed for QUIET_AFTER_S is read this often."""
 
-HASTENED_S: Final = 5.0
+MIN_READ_GAP_S: Final = 5.0
 """The least time between two reads, however many webhooks arrive."""
 
 SEARCH_AFTER_S: Final = 120.0

@@ -10,7 +10,7 @@ from crewlet.turns.context import conversation_in
 from crewlet.turns.contract.turn import Turn, state_of
 
 
-async def find_help_branch(
+async def choose_delegated_branch(
     controller: LandingController, workspaces: Workspaces, turn: Turn, spec: WorkspaceSpec
 ) -> None:
     """Set the turn's branch if it works for a colleague's item. Raises SeatBlocked.
@@ -22,7 +22,7 @@ async def find_help_branch(
     handle = turn.seat.handle
     task = conversation_of(turn)
     if (item := turn.work_item) is None:  # help that is sent back has lost its item
-        landings = await controller.store.help_for(task)
+        landings = await controller.store.delegated_from(task)
         sent_back = (landing.branch for landing in landings if landing.seat == handle)
         state_of(turn).item_branch = next(sent_back, "")
     elif turn.delegation_chain and not await workspaces.has_begun(turn, spec, task):

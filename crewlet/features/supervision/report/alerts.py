@@ -14,11 +14,11 @@ from crewlet.features.supervision.report.results import Need
 FORGOTTEN_AFTER: Final = timedelta(hours=1)
 MAX_ALARM_CHARS: Final = 450
 
-type Told = dict[str, datetime | None]
+type SentAlerts = dict[str, datetime | None]
 """The keys of the troubles that were sent, each with the time at which it went away, or None."""
 
 
-class Trouble(Struct, frozen=True, kw_only=True):
+class Alert(Struct, frozen=True, kw_only=True):
     """An alarm or a waiting item. It is sent if one of its `keys` is new.
 
     There is a key for each cause. So a second budget that is used up gets a notice, but a second
@@ -31,9 +31,9 @@ class Trouble(Struct, frozen=True, kw_only=True):
     text: str
 
 
-def of_alarm(alarm: Alarm) -> Trouble:
+def of_alarm(alarm: Alarm) -> Alert:
     what = text.short(alarm.text, MAX_ALARM_CHARS)
-    return Trouble(
+    return Alert(
         code=alarm.code,
         keys=frozenset(f"{alarm.code} {one}" for one in alarm.causes or [alarm.seat or alarm.node]),
         since=alarm.since,
@@ -41,7 +41,7 @@ def of_alarm(alarm: Alarm) -> Trouble:
     )
 
 
-def of_need(row: Need) -> Trouble | None:
+def of_need(row: Need) -> Alert | None:
     """Turn a row of "Needs you" into a trouble, if it is about unfinished tasks or an item.
 
     Return None for any other row, because it gets an alarm or a notice of its own.
@@ -49,28 +49,28 @@ def of_need(row: Need) -> Trouble | None:
     if row.tasks:
         lines = (f"{one.key}: {one.text} (`{one.command}`)" for one in text.need_lines(row))
         causes = frozenset(f"{row.id} {task.cause}" for task in row.tasks)
-        return Trouble(code=row.code, keys=causes, since=row.since, text="\n".join(lines))
+        return Alert(code=row.code, keys=causes, since=row.since, text="\n".join(lines))
     if row.kind not in ("review", "stalled"):
         return None
     line = text.need_line(row)
-    words = f"{line.key} {line.text} (`{line.command}`)"
+    message = f"{line.key} {line.text} (`{line.command}`)"
     keys = frozenset([f"{row.kind} {row.id}"])
-    return Trouble(code=row.kind, keys=keys, since=row.since, text=words)
+    return Alert(code=row.kind, keys=keys, since=row.since, text=message)
 
 
 def due(
-    troubles: Sequence[Trouble], told: Told, seen: Set[str], begun_by: datetime
-) -> list[Trouble]:
+    alerts: Sequence[Alert], sent: SentAlerts, previous_keys: Set[str], begun_by: datetime
+) -> list[Alert]:
     """Return the troubles to send now, as many as fit one notice.
 
     The rest follow in the next round. A trouble must have begun by `begun_by`, and have a key that
-    was not `told` yet. That key must also have been `seen` in the round before, because after a
-    start or a sleep, old messages look stalled for a moment.
+    was not `sent` yet. That key must also have been `previous_keys` in the round before, because
+    after a start or a sleep, old messages look stalled for a moment.
     """
-    found: list[Trouble] = []
+    found: list[Alert] = []
     size = 0
-    for one in troubles:
-        if one.since <= begun_by and (one.keys & seen) - told.keys():
+    for one in alerts:
+        if one.since <= begun_by and (one.keys & previous_keys) - sent.keys():
             size += len(one.text.encode()) + len("\n\n")
             if found and size > MAX_NOTICE_BYTES:
                 break
@@ -78,10 +78,10 @@ def due(
     return found
 
 
-def remembered(told: Told, present: Set[str], now: datetime) -> Told:
-    """Return `told` without the keys that have been absent for an hour.
+def remembered(sent: SentAlerts, present: Set[str], now: datetime) -> SentAlerts:
+    """Return `sent` without the keys that have been absent for an hour.
 
     So an alarm that comes and goes within that time is sent only once.
     """
-    absent = {key: None if key in present else since or now for key, since in told.items()}
+    absent = {key: None if key in present else since or now for key, since in sent.items()}
     return {key: at for key, at in absent.items() if at is None or now - at < FORGOTTEN_AFTER}

@@ -20,8 +20,8 @@ from msgspec import Struct, structs
 from crewlet.common.wording import counted
 from crewlet.company.projects.patterns import patterns_of
 from crewlet.company.sections.workspace import WorkspaceSpec, is_test
-from crewlet.features.landing.checks.git.listing import Listing, restored, texts_of
-from crewlet.features.landing.checks.git.trial import CheckRunner, Ran, Tips
+from crewlet.features.landing.checks.git.listing import Listing, commit_restoring, texts_of
+from crewlet.features.landing.checks.git.runner import CheckRun, CheckRunner, Tips
 from crewlet.features.landing.checks.judging.history import unseen_files
 from crewlet.features.landing.checks.judging.node_files import changed_node_files
 from crewlet.features.landing.checks.judging.protect import protected
@@ -29,11 +29,11 @@ from crewlet.features.landing.checks.judging.quotes import quotes_of
 from crewlet.features.landing.checks.judging.scripts import has_commands
 from crewlet.features.landing.checks.judging.undoing import Undone, brought_back, undone_by
 from crewlet.features.landing.checks.judging.weakening import CONTEXT_LINES, weakening_of
-from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.features.landing.checks.machine.verdict import CheckResult, one_line
 from crewlet.features.landing.checks.storage.landings import UndoneMerge
 from crewlet.turns.contract.branch import listed, shown
 
-NAMED_COMMITS: Final = 3
+MAX_NAMED_COMMITS: Final = 3
 MAX_TEST_FILES: Final = 1000
 """With more changed test files, a person decides. Their names must fit on a command line."""
 
@@ -54,21 +54,21 @@ class Candidate(Struct, frozen=True):
     undone: tuple[UndoneMerge, ...] = ()
 
 
-async def with_doubt(passed: Finding, runner: CheckRunner, work: Candidate) -> Finding:
-    """Return the finding `passed`, with its `doubt` filled in if the work has one.
+async def with_findings(passed: CheckResult, runner: CheckRunner, work: Candidate) -> CheckResult:
+    """Return the finding `passed`, with its `findings` filled in if the work has one.
 
     This may run the check again. Raises as the methods of `CheckRunner` do.
     """
     base = await runner.listing(work.tips.base)
-    guarded = await _guarded(runner, work, base)
+    protected_paths = await _protected_changes(runner, work, base)
     patterns = runner.spec.tests or ()
     tests = [path for path in work.changes if is_test(path, patterns)]
     reasons = ["was not tested"] if passed.skipped else []
-    reasons += await _undoings(runner, work)
-    reasons += await _returns(runner, work)
-    reasons += await _unseen(runner, work)
-    if guarded:
-        reasons.append(f"changes {listed([shown(path) for path in guarded])}")
+    reasons += await _undone_commits(runner, work)
+    reasons += await _restored_undone_work(runner, work)
+    reasons += await _files_only_in_history(runner, work)
+    if protected_paths:
+        reasons.append(f"changes {listed([shown(path) for path in protected_paths])}")
     if tests and work.tips.base:
         reasons += await _weakenings(runner, work, tests)
     if tests and not passed.skipped and any(is_test(path, patterns) for path in base):
@@ -78,18 +78,21 @@ async def with_doubt(passed: Finding, runner: CheckRunner, work: Candidate) -> F
             passed = structs.replace(passed, output=f"With the old tests:\n{ran.output}")
     if not reasons:
         return passed
-    doubt = f"It {' and '.join(reasons)}, so a person decides.{_advice(runner.spec, guarded, base)}"
-    quotes = await quotes_of(await runner.repository(), work.tips.base, work.commit, guarded)
-    return structs.replace(passed.adding(doubt), doubt=doubt, quotes=quotes)
+    advice = _advice(runner.spec, protected_paths, base)
+    findings = f"It {' and '.join(reasons)}, so a person decides.{advice}"
+    quotes = await quotes_of(
+        await runner.repository(), work.tips.base, work.commit, protected_paths
+    )
+    return structs.replace(passed.with_sentence(findings), doubt=findings, quotes=quotes)
 
 
-async def _undoings(runner: CheckRunner, work: Candidate) -> list[str]:
+async def _undone_commits(runner: CheckRunner, work: Candidate) -> list[str]:
     """Return a phrase that names the base's commits which the work undoes, or an empty list."""
     undone = await undone_by(await runner.repository(), work.start, work.tips.base, work.commit)
-    return [f"undoes {listed([*map(_named, undone)], NAMED_COMMITS)}"] if undone else []
+    return [f"undoes {listed([*map(_named, undone)], MAX_NAMED_COMMITS)}"] if undone else []
 
 
-async def _returns(runner: CheckRunner, work: Candidate) -> list[str]:
+async def _restored_undone_work(runner: CheckRunner, work: Candidate) -> list[str]:
     """Return a phrase that names the items whose undone work would come back, or an empty list."""
     found = {}
     for one in work.undone if work.tips.base else ():
@@ -98,11 +101,11 @@ async def _returns(runner: CheckRunner, work: Candidate) -> list[str]:
             repository, one.change, work.tips.base, work.commit, work.changes
         ):
             found[one.key] = f"{one.key} in {listed([shown(path) for path in sorted(paths)])}"
-    items = listed([*found.values()], NAMED_COMMITS)
+    items = listed([*found.values()], MAX_NAMED_COMMITS)
     return [f"may bring back the undone work of {items}"] if found else []
 
 
-async def _unseen(runner: CheckRunner, work: Candidate) -> list[str]:
+async def _files_only_in_history(runner: CheckRunner, work: Candidate) -> list[str]:
     """Return a phrase that names the files which only the base's history would get."""
     repository, tips = await runner.repository(), work.tips
     paths = await unseen_files(repository, tips.base, tips.head, work.commit, work.changes)
@@ -115,7 +118,7 @@ def _named(undone: Undone) -> str:
     return f'{undone.commit.id[:7]} "{one_line(undone.commit.subject, 72)}" in {files}'
 
 
-async def _guarded(runner: CheckRunner, work: Candidate, base: Listing) -> list[str]:
+async def _protected_changes(runner: CheckRunner, work: Candidate, base: Listing) -> list[str]:
     """Return the changed paths that need a person: the node's own files, and protected ones."""
     repository = await runner.repository()
     recipes = await texts_of(repository, {path: base[path] for path in filter(has_commands, base)})
@@ -141,14 +144,14 @@ async def _weakenings(runner: CheckRunner, work: Candidate, tests: Sequence[str]
 
 async def _run_old_tests(
     runner: CheckRunner, work: Candidate, base: Listing, tests: list[str]
-) -> Ran:
+) -> CheckRun:
     """Run the check on the work, but with the base's tests. A failure gets a second try.
 
     New test files are removed too, because importing one could switch an old test off.
     """
-    commit = await restored(await runner.repository(), work.commit, base, tests)
+    commit = await commit_restoring(await runner.repository(), work.commit, base, tests)
 
-    async def run() -> Ran:
+    async def run() -> CheckRun:
         async with runner.checkout(work.tips, commit) as checkout:
             return await runner.run(checkout, work.tips)
 
@@ -156,11 +159,11 @@ async def _run_old_tests(
     return await run() if ran.failure and not ran.timed_out else ran
 
 
-def _advice(spec: WorkspaceSpec, guarded: Sequence[str], base: Listing) -> str:
+def _advice(spec: WorkspaceSpec, protected_paths: Sequence[str], base: Listing) -> str:
     """Suggest `workspace.tests` if, with it, a changed test would not have needed a person."""
     if spec.tests is not None or spec.protect is not None:
         return ""
-    patterns = patterns_of([*guarded, *base])
-    if not any(is_test(path, patterns) for path in guarded):
+    patterns = patterns_of([*protected_paths, *base])
+    if not any(is_test(path, patterns) for path in protected_paths):
         return ""
     return f" To judge tests by running them, add `tests: {json.dumps(patterns)}` to `workspace`."

@@ -57,7 +57,7 @@ class Tips(Struct, frozen=True):
         return self.refs.get(HEADS + self.base_name, "")
 
 
-class Ran(Struct, frozen=True):
+class CheckRun(Struct, frozen=True):
     """The result of running `setup` and the check.
 
     - `failure` names the command that failed, and how. It is empty after a pass.
@@ -122,7 +122,7 @@ class CheckRunner:
             await made.create(FetchedRefs(refs=tips.refs, base=name, default=name, start=at))
             yield made
 
-    async def run_on_base(self, tips: Tips) -> Ran:
+    async def run_on_base(self, tips: Tips) -> CheckRun:
         """Run `setup` and the check on the base alone, to see whether it fails by itself."""
         async with self.checkout(tips) as checkout:
             ran = await self.run(checkout, tips)
@@ -130,7 +130,7 @@ class CheckRunner:
             await self._discard_cache()  # a package may be damaged, so the next check starts anew
         return ran
 
-    async def run(self, checkout: Checkout, tips: Tips) -> Ran:
+    async def run(self, checkout: Checkout, tips: Tips) -> CheckRun:
         """Run `setup` and `check` in the checkout. Raises TurnStopped too.
 
         If `setup` fails with the cached packages, it is tried once more with an empty cache.
@@ -194,7 +194,7 @@ class CheckRunner:
                             stamp_of(cache).write_text(digest)
                 await copy_cache(cache, to)
 
-    async def _run(self, checkout: Checkout, tips: Tips, cache: Path, check: str = "") -> Ran:
+    async def _run(self, checkout: Checkout, tips: Tips, cache: Path, check: str = "") -> CheckRun:
         """Run `setup` and then `check`, under one time limit. Without `check`, run only `setup`."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._spec.check_timeout_s
@@ -212,10 +212,12 @@ class CheckRunner:
                     late = (
                         f"did not end within {self._spec.check_timeout_s:g} s (`check_timeout_s`)"
                     )
-                    return Ran(f"{named(script)} {late}", _output(ended), timed_out=True)
+                    return CheckRun(
+                        f"{quoted_command(script)} {late}", _output(ended), timed_out=True
+                    )
                 if ended.code != 0:
-                    failure = f"{named(script)} ended with exit code {ended.code}"
-                    return Ran(failure, _output(ended), in_setup=script != check)
+                    failure = f"{quoted_command(script)} ended with exit code {ended.code}"
+                    return CheckRun(failure, _output(ended), in_setup=script != check)
             skipped = why_skipped(check, _output(ended), checkout.path)
             for goal, question in questions.items():
                 if (
@@ -223,7 +225,7 @@ class CheckRunner:
                     and (await shell.run(question, timeout_s=MAKE_QUESTION_TIMEOUT_S)).code == 0
                 ):
                     skipped = up_to_date(goal)
-        return Ran("", _output(ended), skipped=one_line(skipped, 200))
+        return CheckRun("", _output(ended), skipped=one_line(skipped, 200))
 
     @asynccontextmanager
     async def _shell(self, checkout: Checkout, tips: Tips, cache: Path) -> AsyncIterator[Shell]:
@@ -259,7 +261,7 @@ def workspaces_of(turn: Turn | Job) -> Workspaces:
     return agents.workspaces
 
 
-def named(script: str) -> str:
+def quoted_command(script: str) -> str:
     """A command as a verdict names it."""
     return f"`{one_line(script, 120)}`"
 

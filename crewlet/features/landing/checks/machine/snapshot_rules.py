@@ -16,8 +16,17 @@ from msgspec.structs import replace
 
 from crewlet.common.wording import with_work
 from crewlet.features.landing.checks.machine import bots
-from crewlet.features.landing.checks.machine.advice import Audience, who_objects
-from crewlet.features.landing.checks.machine.approvals import with_reviews
+from crewlet.features.landing.checks.machine.advice import Audience, describe_objectors
+from crewlet.features.landing.checks.machine.approvals import with_review_approval
+from crewlet.features.landing.checks.machine.ci_problems import (
+    HIDDEN,
+    SILENT,
+    CiProblem,
+    job_names,
+    problems_of,
+    waiver_covers,
+    waiver_of,
+)
 from crewlet.features.landing.checks.machine.landing import (
     AskForHelp,
     Hold,
@@ -26,7 +35,7 @@ from crewlet.features.landing.checks.machine.landing import (
     Wake,
 )
 from crewlet.features.landing.checks.machine.objections import objections
-from crewlet.features.landing.checks.machine.pull import Due, Head, Objections, Pull, Veto
+from crewlet.features.landing.checks.machine.pull import ChangeRequest, Due, Head, Objections, Pull
 from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.reason import (
     AskPerson,
@@ -34,75 +43,77 @@ from crewlet.features.landing.checks.machine.reason import (
     Facts,
     InstructAgent,
     Merge,
-    has_doubt,
-    outranks,
+    approval_overrides,
+    must_store_reason,
     ruling,
 )
 from crewlet.features.landing.checks.machine.transitions import (
-    asking,
+    asking_person,
     held,
     instructing_agent,
-    offered,
-    posted,
     submitted,
     with_effects,
+    with_lasting_request,
+    with_post,
     with_state,
     with_verdict,
 )
-from crewlet.features.landing.checks.machine.troubles import (
-    HIDDEN,
-    SILENT,
-    Trouble,
-    covers,
-    named,
-    troubles_of,
-    waiver_of,
-)
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.turns.contract.branch import listed
 
-GREEN_FOR: Final = timedelta(seconds=30)
+MIN_GREEN_TIME: Final = timedelta(seconds=30)
 """How long CI must stay green before it counts, because a job may start late."""
 
-SILENT_AFTER: Final = timedelta(minutes=15)
+CI_START_TIMEOUT: Final = timedelta(minutes=15)
 """If CI has reported nothing for this long, a person is asked whether to merge without it."""
-SLOW_AFTER: Final = timedelta(hours=2)
+CI_FINISH_TIMEOUT: Final = timedelta(hours=2)
 """If CI or the forge's merge queue has not finished after this long, a person must act."""
 
 
-def after_reading(landing: Landing, seen: PullSnapshot) -> Landing:
+def after_reading(landing: Landing, snapshot: PullSnapshot) -> Landing:
     """Return the landing after one read. Its `pull.due` says what the node does next."""
-    landing = with_reviews(
-        _note_ci_and_comments(landing, seen), seen, (landing.head, *head_of(landing).earlier)
+    landing = with_review_approval(
+        _note_ci_and_comments(landing, snapshot),
+        snapshot,
+        (landing.head, *head_of(landing).earlier),
     )
     # `_blocked_by_protection` sets `lacks_approval` again if it still applies. But after a move of
     # the base an earlier condition decides, so it is kept then. Otherwise each move would request
     # the review anew.
-    has_base_moved = seen.found.head == landing.head and seen.base != pull_of(landing).compared.base
-    lacks_approval = pull_of(landing).lacks_approval and has_base_moved and not seen.found.is_draft
-    landing = with_pull(landing, due="", lacks_approval=lacks_approval, is_rebased=seen.is_rebased)
+    has_base_moved = (
+        snapshot.pull_request.head == landing.head
+        and snapshot.base != pull_of(landing).compared.base
+    )
+    lacks_approval = (
+        pull_of(landing).lacks_approval and has_base_moved and not snapshot.pull_request.is_draft
+    )
+    landing = with_pull(
+        landing, due="", lacks_approval=lacks_approval, is_rebased=snapshot.is_rebased
+    )
     if head_of(landing).queued_since is None:
         landing = replace(landing, reason="")
-    landing = with_needs(landing, seen)
+    landing = with_missing_approvals(landing, snapshot)
     for condition in CONDITIONS:
-        if (decided := condition(landing, seen)) is not None:
+        if (decided := condition(landing, snapshot)) is not None:
             return decided
-    return _apply_ruling(landing, seen)
+    return _apply_ruling(landing, snapshot)
 
 
-def _apply_ruling(landing: Landing, seen: PullSnapshot) -> Landing:
+def _apply_ruling(landing: Landing, snapshot: PullSnapshot) -> Landing:
     """The forge is ready to merge: do what reason.py decides."""
     assert landing.check is not None
-    facts = facts_of(landing, seen)
+    facts = facts_of(landing, snapshot)
     match ruling(landing, facts):
         case Merge(reason=reason, automerge=automerge):
             merging = _with_next_step(landing, "merge", f"its merge ({reason})")
             return replace(merging, reason=reason, automerge=automerge)
-        case AskPerson() as offer:
-            offer = replace(offer, why=_request_text(landing, offer.why))
-            return asking(landing, landing.check, offer, has_doubt=has_doubt(landing, facts))
-        case InstructAgent() as tell:
-            return instructing_agent(landing, tell)
+        case AskPerson() as ask:
+            ask = replace(ask, why=_request_text(landing, ask.why))
+            return asking_person(
+                landing, landing.check, ask, always_needs_person=must_store_reason(landing, facts)
+            )
+        case InstructAgent() as instruction:
+            return instructing_agent(landing, instruction)
         case Hold() as hold:
             return _with_hold(landing, hold)
         case DoNotMerge():
@@ -112,103 +123,113 @@ def _apply_ruling(landing: Landing, seen: PullSnapshot) -> Landing:
 def _request_text(landing: Landing, why: str) -> str:
     """Return the text of a request to merge: why it is asked, who objects, and the URL."""
     pull = pull_of(landing)
-    objects = f"{who_objects(pull.objections, Audience(()))}." if pull.objections.by else ""
+    objects = f"{describe_objectors(pull.objections, Audience(()))}." if pull.objections.by else ""
     return " ".join(filter(None, (why, objects, f"{pull.url} is ready.".strip())))
 
 
-def with_needs(landing: Landing, seen: PullSnapshot) -> Landing:
+def with_missing_approvals(landing: Landing, snapshot: PullSnapshot) -> Landing:
     """Note what the merge still needs from people, so that advice.py can tell them."""
-    change_requests = [one for one in seen.reviews if not one.approves and not one.is_agents]
+    change_requests = [one for one in snapshot.reviews if not one.approves and not one.is_by_agent]
     why = ""
     if change_requests and change_requests[0].is_disabled:
         why = "a person who has left has requested changes"
     elif change_requests:
         why = f"`{change_requests[0].by}` has requested changes, and must review it again"
-    elif seen.lacks_approval or (
-        head_of(landing).was_blocked and not (seen.approvals or seen.demands)
+    elif snapshot.lacks_approval or (
+        head_of(landing).was_blocked and not (snapshot.approvals or snapshot.demands)
     ):
         why = "the branch's protection needs an approving review"
-    needs_yes = landing.check is not None and isinstance(
-        ruling(landing, facts_of(landing, seen)), AskPerson
+    needs_approval = landing.check is not None and isinstance(
+        ruling(landing, facts_of(landing, snapshot)), AskPerson
     )
     vetoes = tuple(
-        Veto(one.person or one.by, one.may_say_yes, one.is_disabled) for one in change_requests
+        ChangeRequest(one.person or one.by, one.may_approve_merge, one.is_disabled)
+        for one in change_requests
     )
     found = Objections()
     if pull_of(landing).merge != "off":
-        found = objections(landing, seen.consent)
+        found = objections(landing, snapshot.consent)
     return with_pull(
-        landing, needs_review=why, needs_yes=needs_yes, vetoes=vetoes, objections=found
+        landing,
+        needs_review=why,
+        needs_approval=needs_approval,
+        change_requests=vetoes,
+        objections=found,
     )
 
 
-def _note_ci_and_comments(landing: Landing, seen: PullSnapshot) -> Landing:
+def _note_ci_and_comments(landing: Landing, snapshot: PullSnapshot) -> Landing:
     """Note since when CI has been green on this head, and whether the repository has CI at all.
 
     A new comment of a person also resets the counts of how often the work was sent back.
     """
     pull = pull_of(landing)
-    own_acts = (one for one in seen.consent.acts if one.is_own and one.effect != "courtesy")
+    own_acts = (one for one in snapshot.consent.acts if one.is_own and one.effect != "courtesy")
     if (
         last_comment := max((one.position for one in own_acts if one.field), default=0)
-    ) > pull.spoken:
-        landing = with_pull(landing, spoken=last_comment, rounds=0, conflicts=0)
+    ) > pull.last_comment_position:
+        landing = with_pull(landing, last_comment_position=last_comment, rounds=0, conflicts=0)
         landing = with_head(landing, was_returned=False)
-    if seen.found.head != landing.head:
+    if snapshot.pull_request.head != landing.head:
         return landing
-    expects_ci = pull.has_ci or any(job.is_ci for job in (*seen.jobs, *seen.base_jobs))
-    is_green = all(job.state == "green" for job in seen.jobs)
-    is_silent = not seen.jobs and (expects_ci or pull.compared.has_ci_files)
+    expects_ci = pull.has_ci or any(job.is_ci for job in (*snapshot.jobs, *snapshot.base_jobs))
+    is_green = all(job.state == "green" for job in snapshot.jobs)
+    is_silent = not snapshot.jobs and (expects_ci or pull.compared.has_ci_files)
     head = head_of(landing)
-    green_since = (head.green_since or seen.at) if is_green and not is_silent else None
-    landing = with_head(landing, since=head.since or seen.at, green_since=green_since)
-    if seen.found.mergeability != "unknown":
-        landing = with_head(landing, was_blocked=seen.found.mergeability == "blocked" and is_green)
+    green_since = (head.green_since or snapshot.at) if is_green and not is_silent else None
+    landing = with_head(landing, since=head.since or snapshot.at, green_since=green_since)
+    if snapshot.pull_request.mergeability != "unknown":
+        landing = with_head(
+            landing, was_blocked=snapshot.pull_request.mergeability == "blocked" and is_green
+        )
     return with_pull(landing, has_ci=expects_ci)
 
 
 # -- the conditions --------------------------------------------------------------------
 
 
-def _draft_or_other_base(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _draft_or_other_base(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Wait for a person who has made the pull request a draft, or changed its base."""
-    if seen.found.is_draft:
+    if snapshot.pull_request.is_draft:
         return waiting_for_person(landing, "a person to mark the draft as ready")
-    if seen.found.base != landing.base:
+    if snapshot.pull_request.base != landing.base:
         return waiting_for_person(
             landing, f"a person to merge it, or to set its base back to {landing.base}"
         )
     return None
 
 
-def _new_commits(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _new_commits(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Fetch first, if the forge has a head or a base that the node has not compared yet."""
     compared = pull_of(landing).compared
-    is_known = landing.head == seen.found.head == compared.head and seen.base == compared.base
+    is_known = (
+        landing.head == snapshot.pull_request.head == compared.head
+        and snapshot.base == compared.base
+    )
     return None if is_known else with_pull(landing, due="fetch")
 
 
-def _failed(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _failed(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Leave failed work alone, unless a person has run CI again and it is green now."""
     if landing.state != "failed":
         return None
     has_failed_ci = (
         landing.check is not None and landing.check.on_forge and landing.check.reason == "check"
     )
-    was_asked = landing.mender == "person" and has_failed_ci
-    if was_asked and head_of(landing).green_since and not _agents_objections(landing, seen):
+    was_asked = landing.fixer == "person" and has_failed_ci
+    if was_asked and head_of(landing).green_since and not _agents_objections(landing, snapshot):
         return _with_next_step(with_head(landing, was_returned=False), "check", "its check")
     return landing
 
 
-def _held(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _held(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Wait for a hold, such as an open question, unless a person has said yes in spite of it."""
-    if seen.hold is None or outranks(landing, seen.hold, on_forge=True):
+    if snapshot.hold is None or approval_overrides(landing, snapshot.hold, on_forge=True):
         return None
-    return landing if landing.state == "declined" else held(landing, seen.hold)
+    return landing if landing.state == "declined" else held(landing, snapshot.hold)
 
 
-def _declined(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _declined(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Spend no further check on work that a person has refused."""
     return (
         landing
@@ -217,119 +238,126 @@ def _declined(landing: Landing, seen: PullSnapshot) -> Landing | None:
     )
 
 
-def _unchecked(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _unchecked(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Have the work checked. That also finds a conflict, and sends it back."""
-    has_conflict = pull_of(landing).compared.conflicts and not seen.is_checked
+    has_conflict = pull_of(landing).compared.conflicts and not snapshot.is_checked
     if has_conflict or landing.work.verdict != "passed":
         return _with_next_step(landing, "check", "its check")
     return None
 
 
-def _red_ci(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _red_ci(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Send red CI back to the agent. If the same jobs fail on the base, ask a person."""
-    red = named(seen.jobs, "red")
-    if not red or named(seen.jobs, "running"):
+    red = job_names(snapshot.jobs, "red")
+    if not red or job_names(snapshot.jobs, "running"):
         return None
-    if set(red) <= set(named(seen.base_jobs, "red")):
-        return _unless_waived(landing, *troubles_of(seen.jobs, landing.base))
+    if set(red) <= set(job_names(snapshot.base_jobs, "red")):
+        return _unless_waived(landing, *problems_of(snapshot.jobs, landing.base))
     return _send_failure_back(
-        landing, seen, f"CI failed on {_head_and_url(landing)}: {listed(red)}.", seen.logs
+        landing, snapshot, f"CI failed on {_head_and_url(landing)}: {listed(red)}.", snapshot.logs
     )
 
 
-def _agents_review(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _agents_review(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Send the work back if an agent has requested changes to this head."""
-    if not (objections_text := _agents_objections(landing, seen)):
+    if not (objections_text := _agents_objections(landing, snapshot)):
         return None
     return _send_failure_back(
-        landing, seen, f"An agent requests changes to {_head_and_url(landing)}.", objections_text
+        landing,
+        snapshot,
+        f"An agent requests changes to {_head_and_url(landing)}.",
+        objections_text,
     )
 
 
-def _unfinished_ci(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _unfinished_ci(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Wait until CI has been green for a while. If it never gets there, ask a person."""
     head = head_of(landing)
-    waited = seen.at - (head.since or seen.at)
+    waited = snapshot.at - (head.since or snapshot.at)
     if head.green_since is not None:
-        if seen.at - head.green_since >= GREEN_FOR:
+        if snapshot.at - head.green_since >= MIN_GREEN_TIME:
             return None
         return waiting_for_forge(landing, "a second look, in case a job of CI starts late")
-    if named(seen.jobs, "running") and waited < SLOW_AFTER:
+    if job_names(snapshot.jobs, "running") and waited < CI_FINISH_TIMEOUT:
         return waiting_for_forge(landing, "CI")
-    if troubles := list(troubles_of(seen.jobs, landing.base)):
-        return _unless_waived(landing, *troubles)
-    if waited < SILENT_AFTER:
+    if problems := list(problems_of(snapshot.jobs, landing.base)):
+        return _unless_waived(landing, *problems)
+    if waited < CI_START_TIMEOUT:
         return waiting_for_forge(landing, "CI to start")
     return _unless_waived(landing, SILENT)
 
 
-def _hidden_check(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _hidden_check(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Wait for a check that the token cannot read. GitHub does not say if it runs or failed."""
     head = head_of(landing)
     # GitHub says `unstable` if a check has not passed. All visible ones are green, so it is hidden.
-    if seen.found.mergeability != "unstable" or head.green_since is None:
+    if snapshot.pull_request.mergeability != "unstable" or head.green_since is None:
         return None
-    if seen.at - (head.since or seen.at) < SILENT_AFTER:
+    if snapshot.at - (head.since or snapshot.at) < CI_START_TIMEOUT:
         return waiting_for_forge(landing, "a check that the token cannot read")
     return _unless_waived(landing, HIDDEN)
 
 
-def _needless_waiver(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _needless_waiver(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Stop asking whether to merge without CI, once CI is green after all."""
     head = head_of(landing)
     if not head.waiver or head.green_since is None:
         return None
-    if head.waiver == HIDDEN.kind and seen.found.mergeability not in ("clean", "has_hooks"):
+    if head.waiver == HIDDEN.kind and snapshot.pull_request.mergeability not in (
+        "clean",
+        "has_hooks",
+    ):
         return None
     return _with_next_step(with_head(landing, waiver=""), "check", "its check")
 
 
-def _changes_requested(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _changes_requested(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Wait for each person who has requested changes."""
-    people = [one.by for one in seen.reviews if not one.approves and not one.is_agents]
+    people = [one.by for one in snapshot.reviews if not one.approves and not one.is_by_agent]
     return waiting_for_person(landing, f"a new review by {listed(people)}") if people else None
 
 
-def _awaits_answer(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _awaits_answer(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Change nothing while a person has been asked, and has not said yes."""
     return landing if landing.state != "submitted" and not landing.approved_by else None
 
 
-def _queued(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _queued(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Wait while the pull request is in the forge's own merge queue."""
     if (since := head_of(landing).queued_since) is None:
         return None
-    if seen.at - since < SLOW_AFTER:
+    if snapshot.at - since < CI_FINISH_TIMEOUT:
         return waiting_for_forge(landing, "the merge queue")
     return waiting_for_person(landing, "a person: the merge queue has not merged it in two hours")
 
 
-def _new_settings(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _new_settings(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Check the work again if the seat's `workspace` has changed since its check.
 
     Work that is in the node's queue is skipped, because the queue checks it in its turn.
     """
-    is_due = seen.has_new_settings and head_of(landing).queue_entry is None
+    is_due = snapshot.has_new_settings and head_of(landing).queue_entry is None
     return _with_next_step(landing, "check", "its check") if is_due else None
 
 
-def _blocked_by_protection(landing: Landing, seen: PullSnapshot) -> Landing | None:
+def _blocked_by_protection(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Wait for what the branch's protection demands. Until then, a yes could merge nothing."""
-    if seen.lacks_approval:
-        facts = facts_of(landing, seen)
+    if snapshot.lacks_approval:
+        facts = facts_of(landing, snapshot)
         # That review will count as the yes, so no request follows. Any doubt must be shown now.
-        doubt = facts.doubt or facts.consent.doubt or facts.found.doubt
-        what = f"an approving review. {doubt}" if doubt else "an approving review"
+        why = facts.why_needs_person or facts.consent.why_needs_person or facts.check_result.doubt
+        what = f"an approving review. {why}" if why else "an approving review"
         return with_pull(waiting_for_person(submitted(landing), what), lacks_approval=True)
     # After each move of the base, GitHub says `unknown` for a moment. Its last answer then counts.
-    state = seen.found.mergeability
+    state = snapshot.pull_request.mergeability
     is_blocked = state == "blocked" or (state == "unknown" and head_of(landing).was_blocked)
     if not is_blocked:
         return None
     # Only admins can read a classic protection, which most often wants an approval.
-    may_lack_approval = not seen.approvals and not seen.demands
+    may_lack_approval = not snapshot.approvals and not snapshot.demands
     return with_pull(
-        waiting_for_person(submitted(landing), blocked_by(seen)), lacks_approval=may_lack_approval
+        waiting_for_person(submitted(landing), blocked_by(snapshot)),
+        lacks_approval=may_lack_approval,
     )
 
 
@@ -357,24 +385,26 @@ CONDITIONS: Final[tuple[Callable[[Landing, PullSnapshot], Landing | None], ...]]
 # -- what conditions read --------------------------------------------------------------
 
 
-def facts_of(landing: Landing, seen: PullSnapshot) -> Facts:
+def facts_of(landing: Landing, snapshot: PullSnapshot) -> Facts:
     """Collect what reason.py needs to decide about a pull request."""
     assert landing.check is not None
     pull = pull_of(landing)
     return Facts(
         merge=pull.merge,
-        found=landing.check,
-        hold=seen.hold,
-        is_paused=seen.is_paused,
-        doubt=pull.compared.doubt or seen.doubt or bots.doubt(landing, seen),
-        consent=seen.consent,
+        check_result=landing.check,
+        hold=snapshot.hold,
+        is_paused=snapshot.is_paused,
+        why_needs_person=pull.compared.why_needs_person
+        or snapshot.why_needs_person
+        or bots.why_needs_person(landing, snapshot),
+        consent=snapshot.consent,
         on_forge=True,
     )
 
 
-def blocked_by(seen: PullSnapshot) -> str:
+def blocked_by(snapshot: PullSnapshot) -> str:
     """Say what the branch's protection needs. The text completes the words "waits for"."""
-    demands = " or ".join(seen.demands) or "an approval, a check or a resolved conversation"
+    demands = " or ".join(snapshot.demands) or "an approval, a check or a resolved conversation"
     return f"the forge to allow its merge: the branch's protection needs {demands}"
 
 
@@ -383,9 +413,9 @@ def _head_and_url(landing: Landing) -> str:
     return f"{landing.head[:7]} ({pull_of(landing).url})"
 
 
-def _agents_objections(landing: Landing, seen: PullSnapshot) -> str:
+def _agents_objections(landing: Landing, snapshot: PullSnapshot) -> str:
     """Return the texts of the agents' reviews that request changes to this head, or ''."""
-    of_agents = (one for one in seen.reviews if one.is_agents and one.commit == landing.head)
+    of_agents = (one for one in snapshot.reviews if one.is_by_agent and one.commit == landing.head)
     return "\n\n".join(f"{one.by}: {one.text}" for one in of_agents if not one.approves)
 
 
@@ -434,41 +464,45 @@ def _with_next_step(landing: Landing, due: Due, what: str) -> Landing:
     return with_pull(waiting_for_forge(submitted(landing), what), due=due)
 
 
-def _unless_waived(landing: Landing, *troubles: Trouble) -> Landing | None:
+def _unless_waived(landing: Landing, *problems: CiProblem) -> Landing | None:
     """Ask a person whether to merge in spite of these troubles with CI.
 
     Return None if they have said yes to just these. The request leaves `needs_person` and the yes
     as they were, so that `auto` can still merge if CI recovers.
     """
     assert landing.check is not None
-    why = "; ".join(one.text for one in troubles)
+    why = "; ".join(one.text for one in problems)
     if pull_of(landing).merge == "off":
         return waiting_for_person(landing, f"a person: {why}")
     if landing.state != "submitted":
         return landing
     waiver = head_of(landing).waiver
-    if landing.yes is not None and landing.yes.waives == waiver and covers(waiver, troubles):
+    if (
+        landing.approval is not None
+        and landing.approval.ci_waiver == waiver
+        and waiver_covers(waiver, problems)
+    ):
         return None
-    found = landing.check.held_by(f"{why}. A yes merges {pull_of(landing).url} without CI.")
-    asked = offered(with_head(landing, waiver=waiver_of(troubles)), found)
-    return replace(asked, needs_person=landing.needs_person, yes=landing.yes)
+    found = landing.check.with_obstacle(f"{why}. A yes merges {pull_of(landing).url} without CI.")
+    asked = with_lasting_request(with_head(landing, waiver=waiver_of(problems)), found)
+    return replace(asked, why_needs_person=landing.why_needs_person, approval=landing.approval)
 
 
-def _send_failure_back(landing: Landing, seen: PullSnapshot, text: str, output: str) -> Landing:
+def _send_failure_back(landing: Landing, snapshot: PullSnapshot, text: str, output: str) -> Landing:
     """Send the failure to the agent, or ask a person if the agent cannot mend it."""
     rounds = pull_of(landing).rounds
     head = head_of(landing)
-    found = Finding(
+    found = CheckResult(
         verdict="failed", head=landing.head, text=text, output=output, reason="check", on_forge=True
     )
     landing = with_effects(
-        with_state(landing, "failed"), *(SetState(key, "doing") for key in landing.claims)
+        with_state(landing, "failed"), *(SetState(key, "doing") for key in landing.claimed_states)
     )
     landing = with_head(with_verdict(landing, found), was_returned=True)
     # `was_returned`: the agent has had this commit back before. `is_foreign`: it did not push it.
-    if head.was_returned or head.is_foreign or rounds >= seen.retries:
-        return with_effects(replace(landing, mender="person"), AskForHelp())
-    landing = posted(
-        landing, with_work(f"It goes back: round {rounds + 1} of {seen.retries}.", text)
+    if head.was_returned or head.is_foreign or rounds >= snapshot.retries:
+        return with_effects(replace(landing, fixer="person"), AskForHelp())
+    landing = with_post(
+        landing, with_work(f"It goes back: round {rounds + 1} of {snapshot.retries}.", text)
     )
-    return with_effects(with_pull(replace(landing, mender="agent"), rounds=rounds + 1), Wake())
+    return with_effects(with_pull(replace(landing, fixer="agent"), rounds=rounds + 1), Wake())

@@ -73,12 +73,12 @@ class _Clone:
         """Return the tree and the conflicts. With `--stdin`, a conflict is no error of git."""
         options = ("--stdin", "--name-only", "--no-messages")
         try:
-            said = await self.git("merge-tree", *options, stdin=f"{one} {other}\n".encode())
+            output = await self.git("merge-tree", *options, stdin=f"{one} {other}\n".encode())
         except GitFailed as error:
             if error.code == _USAGE_ERROR:
                 raise GitTooOld from error
             raise
-        _, tree, *conflicts = filter(None, said.split("\0"))
+        _, tree, *conflicts = filter(None, output.split("\0"))
         return tree, set(conflicts)
 
     async def _paths(self, *args: str) -> set[str]:
