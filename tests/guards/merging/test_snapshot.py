@@ -1,7 +1,9 @@
 """One read of a pull request that is ready but for one fact."""
 
+import pytest
 from msgspec.structs import replace
 
+from crewlet.features.landing.checks.machine.bots import CHANGED_AFTER_REVIEW, after_answer
 from crewlet.features.landing.checks.machine.landing import PAUSED
 from crewlet.features.landing.checks.machine.pull import BotReview, Job, PullRequest, Review
 from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
@@ -222,3 +224,11 @@ def test_a_move_of_the_base_does_not_request_the_review_anew():
     expect(read(base="n"), pull__lacks_approval=False)
     for pull in ({"head": "b"}, {"is_draft": True}):
         expect(read(row, base="n", pull=pull), pull__lacks_approval=False)
+
+
+@pytest.mark.certifies(1405)
+def test_a_commit_after_a_bots_review_needs_a_person():
+    sent_back = read(bots=(BotReview(id=1, by="lint", text="No", objects=True),))
+    expect(after_answer(sent_back), why_needs_person="")
+    changed = replace(sent_back, work=work("b"))
+    expect(after_answer(changed), why_needs_person=CHANGED_AFTER_REVIEW)

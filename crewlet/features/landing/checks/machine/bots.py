@@ -83,7 +83,7 @@ def after_answer(landing: Landing) -> Landing:
     if pull is None or not pull.sent_bot_reviews.commit:
         return landing
     if landing.head != pull.sent_bot_reviews.commit:
-        return replace(landing, why_needs_person=CHANGED_AFTER_REVIEW, is_only_asked=False)
+        return replace(landing, why_needs_person=CHANGED_AFTER_REVIEW)
     if landing.last_turn.origin.turn_id != pull.sent_bot_reviews.turn:
         return landing
     return replace(
