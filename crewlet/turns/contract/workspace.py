@@ -18,6 +18,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
     - `loss` tells the agent that a power cut has taken its unpushed edits, or is empty.
     - `fetch_env` has the variables with which git in the sandbox can fetch from a repository on
       this machine, which the sandbox hides.
+    - `is_new` is true if the checkout was just made. The second line of `notes` then says so.
     """
 
     path: Path
@@ -32,6 +33,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
     stand_ins: Mapping[Path, Path] = field(default_factory=dict)
     loss: str = ""
     fetch_env: Mapping[str, str] = field(default_factory=dict)
+    is_new: bool = False
 
     def __repr__(self) -> str:
         return f"Workspace({str(self.path)!r}, {self.branch!r})"

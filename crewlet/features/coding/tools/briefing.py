@@ -15,7 +15,7 @@ from crewlet.agents.programs.instructions import (
     with_imports,
 )
 from crewlet.agents.prompt import FeatureBriefing
-from crewlet.agents.workspaces.service import NEW, Workspaces
+from crewlet.agents.workspaces.service import Workspaces
 from crewlet.turns.contract.workspace import Workspace
 
 INSTRUCTIONS: Final = ("AGENTS.md", "CLAUDE.md", ".claude/CLAUDE.md", "GEMINI.md")
@@ -44,8 +44,9 @@ async def checkout_briefing(
     top = list(dict.fromkeys("".join(path.partition("/")[:2]) for path in paths))
     # The first note is dropped. It names the repository's URL, which models take for the checkout's
     # path.
-    notes = ["" if line == NEW and not has_past else line for line in workspace.notes.split("\n")]
-    state = split_notes(["", *notes[1:]], workspace.own_notes)
+    dropped = 2 if workspace.is_new and not has_past else 1
+    notes = workspace.notes.split("\n")[dropped:]
+    state = split_notes(notes, max(workspace.own_notes - dropped, 0))
     files = f"Your checkout is based on these files: {listed(top) or 'none yet'}"
     lines = [files, state.instructions, limit, *await _instructions(workspaces, workspace, paths)]
     return FeatureBriefing("\n".join(filter(None, lines)), state.data)
