@@ -24,8 +24,6 @@ from crewlet.turns.contract.turn import Turn
 PERSON_ASKED: Final = "A person was asked; end your turn now. The answer will wake you."
 WAITING: Final = "Not called: a person was asked; end your turn now."
 
-REFUSED: Final = "refused: "
-
 
 class Questions:
     """The `ToolSource` of `a2a_ask` and `ask_person` for one turn.
@@ -56,7 +54,7 @@ class Questions:
                 return await self._ask_colleague(turn, msgspec.convert(arguments, Ask))
             return await self._ask_person(turn, msgspec.convert(arguments, Question))
         except AskRefused as error:
-            return ToolResult(f"{REFUSED}{error}", failed=True)
+            return ToolResult(f"refused: {error}", failed=True)
         except msgspec.ValidationError as error:
             return ToolResult(misfit(name, error, Ask if name == A2A_ASK else Question), True)
 

@@ -4,6 +4,7 @@ from typing import Final
 
 from crewlet.agents.conversation import upgrade as agents
 from crewlet.agents.conversation.transcripts import upgrade as transcripts
+from crewlet.agents.upgrade import ADD_METADATA
 from crewlet.broker.upgrade import Step
 from crewlet.node.features import FEATURE_STEPS
 from crewlet.node.revisions.upgrade import REPLACE_SANDBOX_AUTO
@@ -14,6 +15,7 @@ STEPS: Final[tuple[Step, ...]] = (
     ages.REMOVE_AGES,
     transcripts.MOVE_LOGS,
     agents.KEEP_OPEN_TURNS,
+    ADD_METADATA,
     REPLACE_SANDBOX_AUTO,  # before the steps that parse the active revision
     *FEATURE_STEPS,
 )

@@ -19,12 +19,12 @@ from crewlet.agents.calls.long_results import READ_MORE
 from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory.history import metadata_of, rounds_in
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened, tool_message
+from crewlet.agents.conversation.rows import MessageCode
 from crewlet.agents.limits import Progress
 from crewlet.agents.models.errors import cut
 from crewlet.agents.models.reply import Call, Json, decoded
 from crewlet.agents.ports import Approver
-from crewlet.agents.questions import REFUSED, WAITING, Questions
-from crewlet.common.wording import ASK_RECEIPT
+from crewlet.agents.questions import WAITING, Questions
 from crewlet.turns.context import is_answered_elsewhere, node_context
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.tool import ToolResult
@@ -36,8 +36,6 @@ EQUAL_RESULTS: Final = 3
 """After this many rounds with the same call and result, the model is told that it repeats."""
 
 ONLY_REPLY: Final = "not made, because the turn has reached its limit"
-ASKED: Final = ASK_RECEIPT.partition("{")[0]
-"""How the result of a question to a colleague starts."""
 
 _QUESTION_NOTE: Final = "open question"
 
@@ -75,6 +73,7 @@ class CallRunner:
         self._failures: Counter[tuple[str, str, str]] = Counter()
         self._failed_now: set[tuple[str, str, str]] = set()
         self._questions = Questions()
+        self._question_calls: set[Call] = set()
         self.asked = self._questions.asked
         self._recall_asks()
 
@@ -157,7 +156,8 @@ class CallRunner:
 
     async def _settle(self, call: Call, result: ToolResult) -> None:
         """Log the result, unless the session has done so."""
-        await self._log.append(tool_message(call, result.text, failed=result.failed))
+        code: MessageCode = "question_result" if call in self._question_calls else ""
+        await self._log.append(tool_message(call, result.text, failed=result.failed, code=code))
         if result.failed:
             self._failed_now.add((call.name, call.arguments, result.text))
 
@@ -165,7 +165,9 @@ class CallRunner:
         if progress.last:
             raise _CallFailed(ONLY_REPLY)
         if call.name == A2A_ASK:
-            return await self._ask(call, progress)
+            result = await self._ask(call, progress)
+            self._question_calls.add(call)
+            return result
         if call.name == ASK_PERSON and self._people is not None:
             return await self._ask_person(self._people, call, progress)
         if self._questions.on_item:
@@ -192,14 +194,17 @@ class CallRunner:
         for message in self._log.messages[self._log.turn_index :]:
             calls |= {call.id: call for call in calls_of(message)}
             call = calls.get(message.get("tool_call_id", ""))
-            if call is None or call.name != A2A_ASK:
+            meta = metadata_of(message)
+            if call is None or meta.code != "question_result":
                 continue
-            if message["content"].startswith((ASKED, REFUSED)):
+            try:
                 ask = msgspec.json.decode(call.arguments, type=Ask)
-                if context is not None and ask not in self.asked:
-                    context.count_ask(ask.handle)
-                if message["content"].startswith(ASKED):
-                    self.asked[ask] = message["content"]
+            except msgspec.ValidationError:  # such a call has asked nothing, and used no number
+                continue
+            if context is not None and ask not in self.asked:
+                context.count_ask(ask.handle)
+            if not meta.failed:
+                self.asked[ask] = message["content"]
 
     async def _ask_person(
         self, people: Approver, call: Call, progress: Progress

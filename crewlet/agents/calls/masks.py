@@ -7,6 +7,7 @@ mask, and a write that repeats such a line is refused.
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -26,8 +27,8 @@ KEEP_SECRET: Final = (
 class MaskedLines:
     """The lines that one turn's model has seen with a mask."""
 
-    def __init__(self, earlier_results: Iterable[str] = ()) -> None:
-        self._seen = {line for result in earlier_results for line in _seen_in_logged(result)}
+    def __init__(self, earlier_masked: Iterable[str] = ()) -> None:
+        self._seen = {line for result in earlier_masked for line in _seen_in_logged(result)}
 
     def note(self, result: ToolResult) -> ToolResult:
         """Remember the result's masked lines, and return it with a notice that explains `***`."""
@@ -72,14 +73,17 @@ def masked_lines(texts: Iterable[str]) -> frozenset[str]:
 
 
 def _seen_in_logged(result: str) -> frozenset[str]:
-    """Return the masked lines of a tool result that an earlier attempt has logged.
+    """Return the masked lines of a result with a secret, which an earlier attempt has logged.
 
-    The log does not tell a mask from stars that the result had anyway. So if the result has the
-    notice of a mask, all its lines with stars count.
+    The log does not tell a mask from stars that the result had anyway, so all lines with stars
+    count. The node's notices follow the tool's text, which may be JSON.
     """
-    text, notice, _ = result.partition(f"\n{MASK_NOTICE}")
-    values = _texts_in(text) if notice else ()
-    return frozenset(line for value in values for line in lines_with_mask(value))
+    texts = [result]
+    if (text := result.lstrip()).startswith(("{", "[")):
+        with suppress(ValueError, RecursionError):
+            data, end = json.JSONDecoder().raw_decode(text)
+            texts = [*_nested_strings(data), text[end:]]
+    return frozenset(line for text in texts for line in lines_with_mask(text))
 
 
 def _texts_in(text: str) -> Iterator[str]:

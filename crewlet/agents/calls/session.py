@@ -28,6 +28,7 @@ from crewlet.agents.conversation.memory.carry_over import expiry, next_start
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.conversation.memory.dialogue import QUESTIONS, own_call
 from crewlet.agents.conversation.memory.handover import first_row
+from crewlet.agents.conversation.memory.history import metadata_of
 from crewlet.agents.conversation.memory.kept import CONVERSATION, gap_in
 from crewlet.agents.conversation.memory.log_state import (
     OpenCall,
@@ -270,9 +271,17 @@ class AgentSession:
         spoken = self._is_spoken(call, result)
         if logged is not None:
             text = "\n".join([result.text, *remarks_on(result)])
-            fields = {"failed": result.failed, "withheld": result.withheld, "spoken": spoken}
-            fields["interrupted"] = result.unknown and call.id in self._executor.interrupted
-            await self.log.append(tool_message(call, text, result.images, **fields))
+            message = tool_message(
+                call,
+                text,
+                result.images,
+                failed=result.failed,
+                withheld=result.withheld,
+                spoken=spoken,
+                interrupted=result.unknown and call.id in self._executor.interrupted,
+                masked=bool(result.masked),
+            )
+            await self.log.append(message)
         elif spoken and self._runs_program and call.id and context is None and not result.replayed:
             # A program keeps its own messages, so the log would otherwise not show this call.
             await self.log.append(own_call(call, failed=result.failed))
@@ -295,7 +304,7 @@ class AgentSession:
         It must first be read before this attempt logs a masked result.
         """
         own = self.log.messages[self.log.turn_index :]
-        return MaskedLines(one["content"] for one in own if one["role"] == "tool")
+        return MaskedLines(one["content"] for one in own if metadata_of(one).masked)
 
     def _repeats_mask(self, arguments: Mapping[str, Any]) -> bool:
         return self._has_model and self._masked_lines.are_repeated_in(arguments)

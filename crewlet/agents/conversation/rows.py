@@ -20,6 +20,10 @@ SYSTEM: Final = "system"
 TOOLS: Final = "tools"
 """The note with the tools that those requests offer: one definition a line, as JSON."""
 
+type MessageCode = Literal[
+    "", "last_answer", "unreadable_call", "were_answered", "description", "question_result"
+]
+
 type Status = Literal["begun", "succeeded", "failed", "unknown"]
 
 

@@ -169,9 +169,10 @@ def test_an_answer_beside_a_call_stays():
 
 
 @pytest.mark.certifies(1903)
-def test_the_summary_of_a_released_node_is_a_gap():
+def test_the_migrated_summary_of_a_released_node_is_a_gap():
     state = LogState()
-    summary = Replaced(count=1, messages=(user_message("They talked", Metadata(kind="summary")),))
+    meta = Metadata(kind="summary", said_at=NOW, cut=True)
+    summary = Replaced(count=1, messages=(user_message("They talked", meta),))
     turn(state, NOW, "Work", summary, *work("Done"))
     assert "cut or left out" in turn(state, NOW + HOUR, "More")
 

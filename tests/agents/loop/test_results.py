@@ -11,6 +11,7 @@ from crewlet.agents.calls.session import REPLAYED
 from crewlet.agents.conversation.compaction import MAX_IMAGES
 from crewlet.agents.conversation.memory.history import HAS_RESULTS
 from crewlet.agents.conversation.memory.log_state import NO_IMAGES
+from crewlet.agents.conversation.rows import METADATA
 from crewlet.company import Company
 from crewlet.turn import Abandon, Ack, Nak
 from tests.agents.loop.rig import Rig
@@ -128,7 +129,8 @@ def test_a_call_that_was_interrupted_three_times_is_no_repetition() -> None:
     asked = {"role": "assistant", "content": "", "tool_calls": [call]}
     result = {"role": "tool", "tool_call_id": "a"}
     assert repeated_call([asked, result | {"content": "added"}] * 3) is not None
-    assert repeated_call([asked, result | {"content": UNKNOWN}] * 3) is None
+    interrupted = {"content": UNKNOWN, METADATA: {"interrupted": True}}
+    assert repeated_call([asked, result | interrupted] * 3) is None
 
 
 def images_in(asked) -> int:

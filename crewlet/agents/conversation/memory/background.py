@@ -108,10 +108,10 @@ async def rows_before(
     parts = _description_to_add(state, text, description or thread.description)
     read_ids = state.notes.get(READ_UP_TO, "").split()
     if posts := _unread(thread.posts, read_ids):
-        parts.append(thread_text(posts))
+        parts.append((thread_text(posts), Metadata()))
     elif is_first and turn.events[-1].source in CHATS:
         missing = missing or NO_PAST
-    rows = _as_background((part, Metadata()) for part in parts)
+    rows = _as_background(parts)
     rows += [*rewritten, *_authorship_notes(state, told, thread)]
     if thread.last:
         rows.append(Note(key=READ_UP_TO, text=" ".join([*read_ids, thread.last][-KEPT_READ_IDS:])))
@@ -129,7 +129,7 @@ async def _rewritten(
     if item is None or not (notices := _edit_notices(state, item)):
         return []
     about = _description_to_add(state, text, item.description)
-    return [*_as_background((part, Metadata()) for part in about), *notices]
+    return [*_as_background(about), *notices]
 
 
 def _edit_notices(state: LogState, item: Thread) -> list[Row]:
@@ -202,7 +202,7 @@ def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str,
         yield f"{TITLED} {title}", Metadata(trusted=True)
     words = orders.words_of(state.notes, orders.TASK, item.description)
     if _description_to_add(state, text, item.description) or _lacks(known, words):
-        yield f"{ABOUT}\n\n{item.description}", _metadata_for(item.description, words, "a person")
+        yield _described(item.description, _metadata_for(item.description, words, "a person"))
 
 
 def _comments_again(
@@ -262,12 +262,16 @@ def _missing_posts(posts: Sequence[Post], state: LogState, new: str) -> list[Pos
     return lacking
 
 
-def _description_to_add(state: LogState, text: str, description: str) -> list[str]:
+def _description_to_add(state: LogState, text: str, description: str) -> list[tuple[str, Metadata]]:
     """Return the description as a text to add, unless the model has it or it was refused."""
     if not description or _has(state, text, description):
         return []
     was_refused = _plain(description)[:KNOWN_BY_CHARS] in _refused_text(state)
-    return [] if was_refused else [f"{ABOUT}\n\n{description}"]
+    return [] if was_refused else [_described(description, Metadata())]
+
+
+def _described(description: str, meta: Metadata) -> tuple[str, Metadata]:
+    return f"{ABOUT}\n\n{description}", replace(meta, code="description")
 
 
 def _as_background(parts: Iterable[tuple[str, Metadata]], *, renewed: bool = False) -> list[Row]:
@@ -376,9 +380,13 @@ def _not_sent(turn: Turn, description: str) -> str:
 def _has(state: LogState, text: str, description: str) -> bool:
     """Whether the last description that the model reads is this one."""
     wanted = _plain(description)
-    for message in (text, *reversed(_inputs(state))):
-        if message.startswith(ABOUT):
-            return message == f"{ABOUT}\n\n{description}"
-        if wanted in _plain(message):
+    if wanted in _plain(text):
+        return True
+    for message in (one for one in reversed(state.messages) if one["role"] == "user"):
+        content = str(message["content"])
+        if metadata_of(message).code == "description":
+            _heading, _, shown = content.partition("\n\n")
+            return shown == description
+        if wanted in _plain(content):
             return True
     return False

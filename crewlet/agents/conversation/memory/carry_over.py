@@ -134,10 +134,7 @@ def _split_at_last_turn(state: LogState, start: Start) -> tuple[list[Message], l
     last: list[Message] = []
     for index, message in enumerate([*state.messages, *state.closing_messages()]):
         meta = metadata_of(message)
-        if meta.kind == "summary" and meta.said_at is None:  # a stored summary may lack its date
-            oldest = state.earlier[0].at if state.earlier else start.at
-            older.append(with_fields(message, said_at=oldest, cut=True))
-        elif index < state.turn_index or meta.is_carried_over or meta.gap:
+        if index < state.turn_index or meta.is_carried_over or meta.gap:
             older.append(message)
         elif message.get("tool_calls") and state.answer and message.get("content") == state.answer:
             last.append(with_fields(message, spoken=True))

@@ -15,13 +15,11 @@ from msgspec import Struct
 
 from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.conversation.memory.log_state import calls_of, images_of
-from crewlet.agents.conversation.rows import METADATA
+from crewlet.agents.conversation.rows import METADATA, MessageCode
 from crewlet.agents.limits import Progress
 from crewlet.agents.models.reply import Call, Json
 from crewlet.agents.models.roles import HAS_RESULTS
 from crewlet.agents.prompt import as_data
-
-type HintCode = Literal["", "last_answer", "unreadable_call"]
 
 
 class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -46,8 +44,8 @@ class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """
 
     kind: Literal["", "note", "hint", "summary"] = ""
-    code: HintCode = ""
-    """Names a hint that later decisions look for."""
+    code: MessageCode = ""
+    """Names a message that later decisions look for, whatever its wording."""
     progress: Progress | None = None
     answer: str | None = None
     """On a tool's result: the turn ends with it, and this is the turn's answer."""
@@ -59,6 +57,8 @@ class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A `CallCheck` has answered in the tool's place."""
     interrupted: bool = False
     """The call was interrupted, so its outcome is unknown."""
+    masked: bool = False
+    """The result has `***` in the place of a secret."""
     leads: bool = False
     """It is sent ahead of the input that it follows."""
     trusted: bool = False
@@ -128,7 +128,7 @@ def user_message(text: str, meta: Metadata) -> Json:
     return with_metadata({"role": "user", "content": text}, meta)
 
 
-def hint(text: str, progress: Progress | None = None, code: HintCode = "") -> Json:
+def hint(text: str, progress: Progress | None = None, code: MessageCode = "") -> Json:
     """Return a message in which the loop tells the model what to do next."""
     return user_message(text, Metadata(kind="hint", progress=progress, code=code))
 

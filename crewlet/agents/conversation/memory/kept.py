@@ -208,8 +208,8 @@ def _with_notice(
     if not gaps:
         return kept
     if end := _end_of_unanswered(dialogue, kept):
-        answered = user_message(ANSWERED, Metadata(kind="hint", gap=True, alone=True))
-        kept.insert(max(end, gaps[0]), answered)
+        meta = Metadata(kind="hint", code="were_answered", gap=True, alone=True)
+        kept.insert(max(end, gaps[0]), user_message(ANSWERED, meta))
     kept.insert(gaps[0], notice)
     return kept
 
@@ -223,7 +223,7 @@ def _end_of_unanswered(dialogue: Sequence[Message], kept: Sequence[Message]) -> 
     lost = {metadata_of(one).said_at for one in dialogue if is_reaction(one)}
     for index, message in enumerate(dialogue):
         # The messages before such a notice lost their answers in an earlier turn.
-        if message["content"] == ANSWERED and metadata_of(message).gap:
+        if metadata_of(message).code == "were_answered":
             lost |= {metadata_of(one).said_at for one in dialogue[:index]}
     lost -= {None, *(metadata_of(one).said_at for one in kept if is_reaction(one))}
     for end in range(len(kept), 0, -1):

@@ -21,6 +21,7 @@ from crewlet.agents.conversation.rows import (
     End,
     Events,
     Message,
+    MessageCode,
     Note,
     Output,
     Replaced,
@@ -349,6 +350,8 @@ def tool_message(
     withheld: bool = False,
     spoken: bool = False,
     interrupted: bool = False,
+    masked: bool = False,
+    code: MessageCode = "",
 ) -> Message:
     message = {"role": "tool", "tool_call_id": call.id, "content": text}
     fields = {
@@ -357,6 +360,8 @@ def tool_message(
         "withheld": withheld,
         "spoken": spoken,
         "interrupted": interrupted,
+        "masked": masked,
+        "code": code,
     }
     stated = {name: value for name, value in fields.items() if value}
     return {**message, METADATA: stated} if stated else message
@@ -371,6 +376,8 @@ def without_images(message: Message) -> Message:
     if not images_of(message):
         return message
     rest = {key: value for key, value in message.items() if key != METADATA}
+    if meta := {name: value for name, value in message[METADATA].items() if name != "images"}:
+        rest[METADATA] = meta
     return {**rest, "content": f"{message['content']}\n{NO_IMAGES}"}
 
 

@@ -18,12 +18,9 @@ from crewlet.agents.conversation import copies
 from crewlet.agents.conversation.injected_texts import edited
 from crewlet.agents.conversation.log_store import started_at
 from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
-from crewlet.agents.conversation.transcripts.interrupted import INTERRUPTED
-from crewlet.agents.conversation.transcripts.search import log_key, stored_spans, text_of
-from crewlet.agents.conversation.transcripts.segments import PARTS
+from crewlet.agents.conversation.transcripts.search import log_keys, stored_spans, text_of
 from crewlet.agents.conversation.transcripts.span import Span, raw
 from crewlet.agents.conversation.transcripts.transcript import LogStorage, Transcript
-from crewlet.broker.coordination.archive import OPEN_TURNS, TRANSCRIPTS
 from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.upgrade import Step, Upgrade
@@ -193,13 +190,12 @@ async def _tag_copies(upgrade: Upgrade) -> None:
     keeping = LogStorage(
         store, upgrade.clock, timedelta(hours=upgrade.settings.log_retention_hours)
     )
-    stored = [await store.names(bucket, "") for bucket in (OPEN_TURNS, INTERRUPTED, TRANSCRIPTS)]
-    logs = {log_key(key) for keys in stored for key in keys if not key.endswith(f".{PARTS}")}
+    logs = await log_keys(store)
     for handle in sorted({key.partition(".")[0] for key in logs}):
         lessons = [row.value for row in await LESSONS.readable(store, f"{handle}.")]
         episodes = [row.value for row in await EPISODES.readable(store, f"{handle}.")]
         convert = partial(_convert_log, keeping, Tagger(handle, lessons, episodes))
-        own = sorted(key for key in logs if key.startswith(f"{handle}."))
+        own = [key for key in logs if key.startswith(f"{handle}.")]
         await upgrade.each(own, convert, at_once=AT_ONCE)
 
 
