@@ -55,7 +55,8 @@ def words_lines(words: Iterable[Row]) -> Iterator[str]:
     """Yield who wrote each objection, where and when, and then its quoted text."""
     for one in words:
         when = f"{datetime.fromisoformat(one['at']).astimezone():%a %H:%M}"
-        yield visible(f"{one['by']} {one['where']}, {when}")
+        did = ("sent the work back, " if one["text"] else "refused the work, ") * one["is_no"]
+        yield visible(f"{one['by']} {did}{one['where']}, {when}")
         yield from map(visible, _quoted(one["text"]))
 
 

@@ -4,6 +4,9 @@ Each branch gets one `Review`: the agent's summary, the check's result, why the 
 people have written. It is built from the branch's `Landing`.
 """
 
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
 from actors.admin import Caller
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import read_for_review
@@ -12,12 +15,15 @@ from crewlet.features.landing.checks.machine.acts import digest_of_acts
 from crewlet.features.landing.checks.machine.evidence import Review
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.people.requests import items_in_title, title_of
-from crewlet.features.landing.checks.people.views import as_objection_view, work_of
+from crewlet.features.landing.checks.people.views import objection_views, work_of
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.domains.calls import author_of
 from crewlet.framework.feature import Host
+
+if TYPE_CHECKING:
+    from crewlet.features.work.tracker.results import Detail
 
 
 async def reviews(host: Host, target: str, caller: Caller) -> list[Review]:
@@ -52,6 +58,7 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
     check = landing.check
     items = await items_in_title(host, landing)
     consent, objections = await read_for_review(ReadCache(host, exact=False), landing)
+    unapprovable = sentences.why_unapprovable(objections, reader)
     return Review(
         request=landing.request if landing.state == "waiting" else "",
         key=items[0].key if items and landing.keys else "",
@@ -62,10 +69,10 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
         commit=landing.head,
         summary=landing.summary,
         check=check.outcome,
-        why=f"{_why_it_asks(landing)} {sentences.why_unapprovable(objections, reader)}".strip(),
+        why=f"{_why_it_asks(landing, items)} {unapprovable}".strip(),
         findings=check.doubt,
         quotes=check.quotes,
-        words=tuple(as_objection_view(one, reader) for one in objections),
+        words=objection_views(objections, reader),
         listing=digest_of_acts(objections),
         automerge=consent.automerge,
         files=landing.work.files,
@@ -75,7 +82,7 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
     )
 
 
-def _why_it_asks(landing: Landing) -> str:
+def _why_it_asks(landing: Landing, items: Sequence[Detail]) -> str:
     """Return a sentence that says why the node has not merged the branch by itself.
 
     It is empty if the only reason is in the change, such as an edit of a protected file.
@@ -83,10 +90,7 @@ def _why_it_asks(landing: Landing) -> str:
     """
     assert landing.check is not None
     if landing.state == "withdrawn":
-        return (
-            f"{landing.seat} did this work before the item was reassigned or closed. "
-            "You can still merge it."
-        )
+        return f"{_why_set_aside(landing, items)} You can still merge it."
     if landing.stopped_by and landing.state != "waiting":
         return f"{landing.stopped_by} has said no or sent it back."
     if landing.state == "declined":
@@ -96,3 +100,11 @@ def _why_it_asks(landing: Landing) -> str:
     if landing.check.obstacle or landing.check.doubt:
         return landing.check.obstacle
     return f"A person decides on each merge of {landing.seat}."
+
+
+def _why_set_aside(landing: Landing, items: Sequence[Detail]) -> str:
+    finished = f"{landing.seat} had finished this work"
+    for item in items:
+        if item.key in landing.keys and item.assignee != landing.seat:
+            return f"{finished}, and then {item.key} went to {item.assignee or 'no assignee'}."
+    return f"{finished}, and then it was set aside without a merge."

@@ -1,6 +1,8 @@
 """Describes an item's branches and their verdicts for `crewlet work show` and the dashboard."""
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -15,6 +17,9 @@ from crewlet.framework.feature import Host
 
 if TYPE_CHECKING:
     from crewlet.features.work.tracker.results import Detail
+
+_REFUSE: Final = "workspace.refuse"
+_REASON_WITHIN: Final = timedelta(seconds=5)
 
 
 async def work_of(host: Host, item: Detail) -> list[Work]:
@@ -70,8 +75,8 @@ def view_of(host: Host, landing: Landing) -> Work:
         base=landing.base,
         answer=landing.summary,
         reason=landing.reason,
-        words=tuple(
-            as_objection_view(one, text=quote_of(one) if one.is_cut else "")
+        words=objection_views(
+            replace(one, text=quote_of(one)) if one.is_cut else one
             for one in landing.quoted_objections or ()
         ),
         not_quoted=not_quoted(landing),
@@ -85,15 +90,38 @@ def view_of(host: Host, landing: Landing) -> Work:
     return _with_choices(host, work, is_mergeable=landing.is_mergeable and not needs_forge)
 
 
-def as_objection_view(act: Act, reader: str = "", *, text: str = "") -> ReadWords:
-    """Return an objection as the person `reader` is shown it, with another `text` if given."""
-    return ReadWords(
-        by=act.by,
-        at=act.at,
-        where=act.where,
-        text=text or act.text,
-        is_no=act.effect == "no",
-        is_yours=act.by == reader,
+def objection_views(acts: Iterable[Act], reader: str = "") -> tuple[ReadWords, ...]:
+    """Return objections as the person `reader` is shown them.
+
+    A send-back is stored as two acts: a no without a text, and then the reason.
+    They are shown as one.
+    """
+    shown: list[ReadWords] = []
+    before = None
+    for act in acts:
+        is_reason = before is not None and _is_reason_for(before, act)
+        if is_reason:
+            shown.pop()
+        shown.append(
+            ReadWords(
+                by=act.by,
+                at=act.at,
+                where=act.where,
+                text="" if act.operation == _REFUSE else act.text,
+                is_no=is_reason or act.effect == "no",
+                is_yours=act.by == reader,
+            )
+        )
+        before = act
+    return tuple(shown)
+
+
+def _is_reason_for(no: Act, act: Act) -> bool:
+    return (
+        no.operation == _REFUSE
+        and (act.by, act.where, act.effect) == (no.by, no.where, "words")
+        and act.field in ("", "comment")
+        and abs(act.at - no.at) < _REASON_WITHIN
     )
 
 

@@ -6,8 +6,6 @@ import { html, useLayoutEffect, useState } from "../../lib.js";
 import { Sentence } from "../work/sentence.js";
 
 const PAGE = 20;
-const NO_REASON = "(said no)";
-const REASON_MS = 5000;
 
 /** For each review on the page, by its seat and commit: its `listing`, and how many texts are `left`. */
 const reviews = new Map();
@@ -20,22 +18,13 @@ export function shownOf(seat, commit) {
   return listing ? { shown: listing } : {};
 }
 
-/** The node stores a refusal apart from its reason, which comes right after it. */
-function withReasons(words) {
-  const isReasonOf = (no, next) => no?.is_no && no.text === NO_REASON && next?.by === no.by &&
-    !next.is_no && Date.parse(next.at) - Date.parse(no.at) < REASON_MS;
-  return words
-    .map((one, index) => (isReasonOf(words[index - 1], one) ? { ...one, is_no: true } : one))
-    .filter((_one, index) => !isReasonOf(words[index], words[index + 1]));
-}
-
 /** Each text is shown whole, and as typed. */
 export function WordsSince({ words = [], notQuoted = "" }) {
-  const quotes = withReasons(words).map(({ by, where, at, text, is_no: isNo }) => html`<figure class="agent-words words-since">
+  const quotes = words.map(({ by, where, at, text, is_no: isNo }) => html`<figure class="agent-words words-since">
     <figcaption class="muted small">
-      <b><${Name} handle=${by} /></b> ${isNo && (text === NO_REASON ? "refused the work, " : "sent the work back, ")}<${Sentence} text=${where} /> · <${Time} at=${at} ago />
+      <b><${Name} handle=${by} /></b> ${isNo && (text ? "sent the work back, " : "refused the work, ")}<${Sentence} text=${where} /> · <${Time} at=${at} ago />
     </figcaption>
-    ${text && text !== NO_REASON && html`<blockquote class="said" dir="auto">${text}</blockquote>`}
+    ${text && html`<blockquote class="said" dir="auto">${text}</blockquote>`}
   </figure>`);
   return html`${quotes}${notQuoted && html`<p class="banner warn">${notQuoted}</p>`}`;
 }
