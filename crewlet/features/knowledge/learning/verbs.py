@@ -87,7 +87,7 @@ class AddLesson(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Reject(Struct, frozen=True, forbid_unknown_fields=True):
-    """`id` is HANDLE/KEY. With `version`, a proposal that has changed is refused."""
+    """`id` is HANDLE/KEY. With `version`, a lesson or a proposal that has changed is refused."""
 
     id: str
     version: Annotated[int, Meta(ge=0)] = 0
@@ -100,11 +100,12 @@ class Accept(Reject, frozen=True):
 
 
 class Undo(Struct, frozen=True, forbid_unknown_fields=True):
-    """Exactly one of the three."""
+    """Exactly one of the first three. With `version`, a lesson that has changed is refused."""
 
     id: str = ""
     turn: str = ""
     conversation: str = ""
+    version: Annotated[int, Meta(ge=0)] = 0
 
 
 class LessonRow(Struct, frozen=True, kw_only=True):
@@ -262,11 +263,16 @@ async def add(subject: Subject, args: AddLesson, caller: Caller) -> Rows:
     again = latest.source != "person" or not new.says_the_same(latest)
 
     def written(row: Lesson) -> Lesson:
-        if args.version not in (0, row.active and row.active.version):
-            raise Refused("conflict", f"the lesson {row.id} has changed; read it again")
+        _expect_active(row, args.version)
         return row.written(new, again=again)
 
     yield await _apply_change(subject, handle, key, written, by)
+
+
+def _expect_active(row: Lesson, version: int) -> None:
+    """Refuse unless the active text has this version. 0 stands for any."""
+    if version not in (0, row.active and row.active.version):
+        raise Refused("conflict", f"the lesson {row.id} has changed; read it again")
 
 
 @VERBS.add(
@@ -321,11 +327,13 @@ async def reject(subject: Subject, args: Reject, caller: Caller) -> Rows:
 )
 async def remove(subject: Subject, args: Reject, caller: Caller) -> Rows:
     row = await _find(subject, args.id)
-    yield await _remove(subject, row.handle, row.key, teacher(subject.host, row.handle, caller))
+    by = teacher(subject.host, row.handle, caller)
+    yield await _remove(subject, row.handle, row.key, by, args.version)
 
 
-async def _remove(subject: Subject, handle: str, key: str, by: str) -> Done:
+async def _remove(subject: Subject, handle: str, key: str, by: str, version: int = 0) -> Done:
     def removed(row: Lesson) -> Lesson:
+        _expect_active(row, version)
         text = row.active.text if row.active else ""
         now = subject.host.clock.now()
         return row.written(Version(state="removed", text=text, source="person", at=now, by=by))
@@ -342,7 +350,7 @@ async def _remove(subject: Subject, handle: str, key: str, by: str) -> Done:
     **_ACT,
 )
 async def undo(subject: Subject, args: Undo, caller: Caller) -> Rows:
-    if sum(map(bool, structs.astuple(args))) != 1:
+    if sum(map(bool, (args.id, args.turn, args.conversation))) != 1:
         raise Refused("bad_args", "give exactly one of ID, --turn and --conversation", exit=2)
     host = subject.host
     by = caller.person or caller.user
@@ -352,6 +360,7 @@ async def undo(subject: Subject, args: Undo, caller: Caller) -> Rows:
         return one.turn_id == args.turn if args.turn else one.conversation == args.conversation
 
     def undone(row: Lesson) -> Lesson:
+        _expect_active(row, args.version)
         return row.latest_undone(by, now) if args.id else row.undone(by, now, is_chosen)
 
     rows = [await _find(subject, args.id)] if args.id else await _lessons_of(subject, "")

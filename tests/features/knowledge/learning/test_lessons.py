@@ -320,6 +320,20 @@ def test_undo_restores_the_earlier_text_in_the_next_prompt():
     attend(test)
 
 
+@pytest.mark.certifies(4300)
+@pytest.mark.parametrize("verb", ["lesson.rm", "lesson.undo"])
+def test_a_lesson_that_has_changed_since_it_was_read_stays(verb):
+    async def test(school):
+        for day in ("Monday", "Friday"):
+            await school.ask("lesson.add", handle="dev", key="day", text=day)
+        assert (await school.refused(verb, id="dev/day", version=1)).code == "conflict"
+        assert await school.lessons() == [("active", "Friday")]
+        await school.ask(verb, id="dev/day", version=2)
+        assert ("active", "Friday") not in await school.lessons()
+
+    attend(test)
+
+
 def test_a_rejected_key_is_barred_and_the_eleventh_proposal_is_refused():
     async def test(school):
         await by_a_stranger(school)

@@ -105,7 +105,7 @@ function Edit({ row: { handle, key, tool, skill, about, text, version } }) {
 }
 
 function Acts({ row }) {
-  const { id, text } = row;
+  const { id, text, version } = row;
   if (row.state === "proposed") {
     return html`<${Decide} ...${row} edit=${row.removes ? null : row.draft ? 16 : 3} />`;
   }
@@ -114,9 +114,9 @@ function Acts({ row }) {
   return html`<span class="actions">
     <${Edit} row=${row} />
     ${row.version > 1 &&
-    html`<${ActButton} verb="lesson.undo" args=${{ id }} label="Undo" name="Undo: ${text}"
+    html`<${ActButton} verb="lesson.undo" args=${{ id, version }} label="Undo" name="Undo: ${text}"
       done=${undone} />`}
-    <${ActButton} verb="lesson.rm" args=${{ id }} label="Remove" name="Remove: ${text}" danger
+    <${ActButton} verb="lesson.rm" args=${{ id, version }} label="Remove" name="Remove: ${text}" danger
       confirm="Remove this lesson?" done=${() => "Removed"}><p dir="auto">${text}</p><//>
   </span>`;
 }
