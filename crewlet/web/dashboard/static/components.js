@@ -12,5 +12,6 @@ export * from "./components/layout.js";
 export * from "./components/notices.js";
 export * from "./components/picker.js";
 export * from "./components/remedies.js";
+export * from "./components/shown.js";
 export * from "./components/table.js";
 export * from "./components/text.js";

@@ -7,6 +7,7 @@ import { isOutdated, isUnsettled, newOpId, writerOf } from "./writes.js";
 
 const MERGES = 5;
 const LAG_MS = 30_000;
+const PREVIEWED_AGAIN = "Nothing more was written, because others have made changes. This is how it is now.";
 
 /** The last edit that was saved, as `{name, values, version, until}`. `version` is the one before. */
 let saved = null;
@@ -127,7 +128,7 @@ export function useSaving(props) {
   async function review(entered, shown, left) {
     await send(entered, false);
     if (current().preview?.listing === shown.listing) return attempt(entered, false, left - 1);
-    return { note: "Nothing more was written, because others have made changes. This is how it is now." };
+    return { note: PREVIEWED_AGAIN };
   }
 
   async function attempt(entered, merged = false, left = MERGES) {
@@ -145,7 +146,8 @@ export function useSaving(props) {
     if (clashes.length) return { asks: { clashes, by, theirs } };
     rebase(theirs, values({}));
     if (warning) return { note: `Not saved yet. ${warning}` };
-    return attempt(entered, merged || !same(theirs.values, base.values), left - 1);
+    const next = await attempt(entered, merged || !same(theirs.values, base.values), left - 1);
+    return shown && !next.asks && !next.note ? { note: PREVIEWED_AGAIN } : next;
   }
 
   /** `fields` are the values of the form's inputs, with the choices between clashing changes.

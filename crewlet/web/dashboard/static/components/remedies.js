@@ -1,12 +1,13 @@
 // The node's remedies (crewlet/common/remedies.py): a button for an act, and a link for a question.
 
-import { useGet, useOperator } from "../api.js";
+import { get, useGet, useOperator } from "../api.js";
 import { html, store } from "../lib.js";
 import { href } from "../router.js";
 import { capital } from "../words.js";
 import { ActButton, Confirm } from "./acts.js";
 import { SecretField } from "./fields.js";
 import { notify } from "./notices.js";
+import { useShown } from "./shown.js";
 import { Prose } from "./text.js";
 
 const PAGES = new Map(
@@ -34,16 +35,33 @@ const keyToSet = store("");
 const close = () => keyToSet.set("");
 addEventListener("hashchange", close);
 
-/** It stands outside of the remedy, which vanishes whenever the held seat tries again. The key has
- *  no draft, so it would be lost. */
-export function KeyDialog() {
-  const name = keyToSet.use();
-  const run = ({ value }, form) => form.act("secret.set", { name, value });
-  return name && html`<${Confirm} title="Set ${name}" label="Set key" run=${run} onClose=${close}
+const ACTS = 200;
+
+/** The latest act that has set any key. A key must be settable also if the history cannot be read. */
+async function lastSetting() {
+  const { rows } = await get("/events/details", { type: "operator_acted", limit: ACTS }).catch(() => ({ rows: [] }));
+  const sets = (event) => event?.verb === "secret.set" && !event.refusal;
+  return rows.map(({ event }) => event).find(sets) ?? {};
+}
+
+function KeyForm({ name }) {
+  const shown = useShown(name, lastSetting, ({ id }) => id);
+  async function run({ value }, form) {
+    await shown.check(form, () => "Not set: another person or tab has just set a key, perhaps this one. Set it all the same?");
+    return form.act("secret.set", { name, value });
+  }
+  return html`<${Confirm} title="Set ${name}" label="Set key" run=${run} onClose=${close} disabled=${!shown.data}
     onDone=${([{ note }]) => notify(`Set key: ${note}`)}>
     <${SecretField} label="Key" name="value"
       hint="This node stores it in the file .env beside the company file, in place of any earlier one." />
   <//>`;
+}
+
+/** It stands outside of the remedy, which vanishes whenever the held seat tries again. The key has
+ *  no draft, so it would be lost. */
+export function KeyDialog() {
+  const name = keyToSet.use();
+  return name && html`<${KeyForm} key=${name} name=${name} />`;
 }
 
 /** The advice may quote a provider, so only a key that the company uses gets a button. */

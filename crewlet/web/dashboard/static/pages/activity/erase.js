@@ -1,7 +1,7 @@
 // Erases a chat with one agent, after it has shown what goes and what stays.
 
-import { request, session, useGet, useLoad } from "../../api.js";
-import { Confirm, Dialog, Loaded, notify } from "../../components.js";
+import { request, session, useGet } from "../../api.js";
+import { Confirm, Dialog, Loaded, notify, useShown } from "../../components.js";
 import { domains } from "../../domains.js";
 import { counted } from "../../format.js";
 import { html, useState } from "../../lib.js";
@@ -68,11 +68,17 @@ function Unfinished({ result: { state, pending, kept }, onClose }) {
   <//>`;
 }
 
+const extentOf = ({ found, tasks, kept }) => JSON.stringify([found, tasks, kept]);
+
 function EraseForm({ handle, conversation, onDone, onClose }) {
   const args = { handle, conversation };
-  const preview = useLoad(`${handle} ${conversation}`, () => dryRun(args), { final: true });
+  const preview = useShown(`${handle} ${conversation}`, () => dryRun(args), extentOf);
+  async function run(_values, form) {
+    await preview.check(form, () => "Not erased: the chat has changed meanwhile. This is how it is now.");
+    return form.act(VERB, args);
+  }
   return html`<${Confirm} title="Erase this chat with ${nameOf(handle)}?" draft="erase ${handle} ${conversation}"
-    label="Erase" danger disabled=${!preview.data?.found} run=${(_values, { act }) => act(VERB, args)}
+    label="Erase" danger disabled=${!preview.data?.found} run=${run}
     onDone=${([result]) => onDone(result)} onClose=${onClose}>
     <${Loaded} of=${preview}>${(found) => html`<${Preview} handle=${handle} preview=${found} />`}<//>
   <//>`;

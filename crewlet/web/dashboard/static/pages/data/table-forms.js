@@ -1,8 +1,8 @@
 // Makes and deletes a shared table, adds columns to one, and imports and exports its rows.
 
-import { request, useGet, useLoad, useOperator } from "../../api.js";
+import { request, useGet, useOperator } from "../../api.js";
 import { CheckField, Confirm, Failure, FileField, Icon, IconButton, Prose } from "../../components.js";
-import { SelectField, Table, TextField, notify, notifyFailure, useForm } from "../../components.js";
+import { SelectField, Table, TextField, notify, notifyFailure, useForm, useShown } from "../../components.js";
 import { read, readLatest } from "../../domains.js";
 import { base64Of, saveFile } from "../../files.js";
 import { counted } from "../../format.js";
@@ -89,7 +89,10 @@ function ColumnsForm({ store, onClose }) {
     if (Object.keys(columns).length < values.columns.length) {
       throw new Error("Two columns have the same name.");
     }
-    if (store) return write("POST", pathOf(store), { columns });
+    if (store) {
+      await readLatest(pathOf(store), { limit: 1 }); // the write would make a deleted table anew
+      return write("POST", pathOf(store), { columns });
+    }
     const beside = (error) => about(error.status === 412 ? "store" : null)(error);
     return write("POST", pathOf(values.store), { columns }, 0).catch(beside);
   }
@@ -113,7 +116,7 @@ function FirstRows({ imported, columns, notes, overwritten, first_rows: rows }) 
 }
 
 function importLabel(preview) {
-  if (!preview) return "Review";
+  if (!preview) return "Preview";
   return preview.overwritten ? "Overwrite and import" : "Import";
 }
 
@@ -177,19 +180,15 @@ function ImportForm({ store, onClose }) {
 
 /** The deletion takes no version, so the form reads the table just before it. */
 function DropForm({ store, onClose }) {
-  const first = useLoad(store, () => readLatest(pathOf(store), { limit: 1 }), { final: true });
-  const [now, setNow] = useState(null);
-  const shown = now ?? first.data;
-  async function run(_values, { write, isRepeat }) {
-    const latest = isRepeat ? shown : await readLatest(pathOf(store), { limit: 1 });
-    if (latest.version === shown.version) return write("DELETE", pathOf(store));
-    setNow(latest);
-    throw new Error(`Not deleted: ${nameOf(latest.by)} has changed the table meanwhile. Delete it all the same?`);
+  const shown = useShown(store, () => readLatest(pathOf(store), { limit: 1 }), ({ version }) => version);
+  async function run(_values, form) {
+    await shown.check(form, ({ by }) => `Not deleted: ${nameOf(by)} has changed the table meanwhile. Delete it all the same?`);
+    return form.write("DELETE", pathOf(store));
   }
-  return html`<${Confirm} title="Delete the table ${store}?" label="Delete" danger disabled=${!shown}
+  return html`<${Confirm} title="Delete the table ${store}?" label="Delete" danger disabled=${!shown.data}
     run=${run} onDone=${() => navigate(href("data"))} onClose=${onClose}>
-    <${Failure} error=${first.error} retry=${first.reload} />
-    <p>All its rows${shown && ` (${shown.row_count})`} are deleted. This cannot be undone.</p>
+    <${Failure} error=${shown.error} retry=${shown.reload} />
+    <p>All its rows${shown.data && ` (${shown.data.row_count})`} are deleted. This cannot be undone.</p>
   <//>`;
 }
 

@@ -33,6 +33,12 @@ function changeOf(chart, scope, edit) {
   return { changes: [{ ...where, set: { schedules: edit(schedulesOf(owner)) } }] };
 }
 
+/** Edit and Remove find a schedule by its name, so a second one with that name would be changed too. */
+function checkName(name, others) {
+  if (others.every((one) => one.name !== name)) return name;
+  throw Object.assign(new Error("Another schedule has this name."), { details: { field: "name" } });
+}
+
 function Fields({ chart }) {
   return html`<${TextField} name="name" label="Name" required />
     <${TextField} name="cron" label="When (cron)" required
@@ -43,7 +49,7 @@ function Fields({ chart }) {
 export function AddSchedule({ chart, onClose }) {
   const agents = chart.seats.filter((seat) => seat.kind === "agent" && isFree(seat));
   const edit = ({ seat, name, cron, text }, _was, now) =>
-    changeOf(now, `role ${seat}`, (all) => [...all, { name: name.trim(), cron, text }]);
+    changeOf(now, `role ${seat}`, (all) => [...all, { name: checkName(name.trim(), all), cron, text }]);
   return html`<${ChangeDialog} title="Add a schedule" chart=${chart} edit=${edit} done="Added"
     valuesOf=${() => ({ cron: WEEKDAYS })} fieldOf=${fieldOf} onClose=${onClose}>
     <${PickField} name="seat" label="Agent" options=${seatOptions(agents)} /><${Fields} chart=${chart} />
@@ -59,7 +65,8 @@ export function EditSchedule({ chart, row, onClose }) {
   function edit({ name, cron, text }, _was, now) {
     const written = writtenOf(now, row);
     if (!written) throw new Error("This schedule was removed or renamed meanwhile. Add it again to keep your text.");
-    const changed = { ...written, name: name.trim(), cron, text };
+    const others = schedulesOf(ownerOf(now, row.scope)).filter((one) => one !== written);
+    const changed = { ...written, name: checkName(name.trim(), others), cron, text };
     return changeOf(now, row.scope, (all) => all.map((one) => (one === written ? changed : one)));
   }
   return html`<${ChangeDialog} title="Edit the schedule ${row.name}" draft="schedule ${row.scope} ${row.name}"

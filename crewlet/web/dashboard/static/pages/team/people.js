@@ -1,9 +1,9 @@
 // The people who may log in, their tokens, and the history of changes to them.
 
-import { session, useGet } from "../../api.js";
+import { get, session, useGet } from "../../api.js";
 import { Badge, CheckField, Confirm, Dialog, Empty, Filters, IconButton } from "../../components.js";
 import { Loaded, Page, Person, PickField, SelectField, Table, Tabs, TextField } from "../../components.js";
-import { Prose, ShownField, TextFilter, Time, notify, notifyFailure } from "../../components.js";
+import { Prose, ShownField, TextFilter, Time, notify, notifyFailure, useShown } from "../../components.js";
 import { readLatest, readRows, useReading } from "../../domains.js";
 import { html, useState } from "../../lib.js";
 import { same } from "../../merge.js";
@@ -110,8 +110,12 @@ function PersonForm({ person, people, onClose }) {
   <//>`;
 }
 
-function Ending({ person: { login }, removes, onClose }) {
+function Ending({ person, removes, onClose }) {
+  const { login } = person;
+  const shown = useShown(pathOf(login), readLatest, ({ id, role, seat }) => [id, role, seat].join(), person);
   async function run(_values, form) {
+    await shown.check(form, ({ role, seat }) =>
+      `Nothing was done: ${login} has changed meanwhile, and is now ${role}${seat ? ` as ${nameOf(seat)}` : ""}.`);
     if (removes) return confirmed(`Removed ${login}.`, await form.write("DELETE", pathOf(login)));
     const reply = await form.write("POST", "/iam/end-all", { login });
     return confirmed(`Logged ${login} out everywhere.`, reply);
@@ -175,8 +179,16 @@ function TokenForm({ open, onClose }) {
   <//>`;
 }
 
-function Revoke({ name, onClose }) {
+async function tokenCalled(name) {
+  return (await get("/iam/tokens")).rows.find((one) => one.name === name) ?? {};
+}
+
+function Revoke({ token, onClose }) {
+  const { name } = token;
+  const shown = useShown(name, tokenCalled, (one) => one.created_at, token);
   async function run(_values, form) {
+    await shown.check(form, ({ created_by: by }) =>
+      by ? `Not revoked: ${by} has made a new token with this name. Revoke that one?` : "It is revoked already.");
     await form.write("DELETE", `/iam/tokens/${encodeURIComponent(name)}`);
     notify(`Revoked ${name}.`);
   }
@@ -187,8 +199,8 @@ function Revoke({ name, onClose }) {
 function Tokens({ open }) {
   const named = ({ name, state }) =>
     html`<bdi>${name}</bdi> ${state !== "valid" && html`<${Badge} tone="warn">${capital(state)}<//>`}`;
-  const revoke = ({ name }) =>
-    html`<${IconButton} icon="trash" label="Revoke ${name}" onClick=${() => open(Revoke, { name })} />`;
+  const revoke = (token) =>
+    html`<${IconButton} icon="trash" label="Revoke ${token.name}" onClick=${() => open(Revoke, { token })} />`;
   const columns = [
     { title: "Name", cell: named },
     { title: "Kind", cell: ({ kind }) => KINDS[kind], width: "7rem" },
