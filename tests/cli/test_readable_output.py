@@ -204,7 +204,7 @@ def test_one_seat_is_singular():
 @pytest.mark.parametrize(
     ("state", "shown"),
     [
-        ("resting (held: setup): no key", "not set up: no key"),
+        ("resting (held: setup): no key", "wrong setting: no key"),
         ("resting (held: budget): day used up", "over budget: day used up"),
         ("resting (held: deploy)", "resting (held: deploy)"),
     ],

@@ -96,7 +96,7 @@ def test_a_person_attaches_mentions_stops_and_hires(open_tab, company, axe):
 
     button(tab.go("/team"), "Hire").click()
     tab.page.get_by_label("Name", exact=True).fill("Editor")
-    button(tab.page, "Review").click()
+    button(tab.page, "Preview").click()
     button(tab.page, "Apply").click()
     shows(tab.page, "Hired")
     assert running.call("company.show")[0]["seats"][-1]["own_repo"]

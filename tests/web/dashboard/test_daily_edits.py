@@ -25,7 +25,7 @@ def test_a_schedule_is_edited_and_removed_in_its_row(node, open_tab):
     dialog.get_by_label("When (cron)").fill("30 7 * * FRI")
     dialog.get_by_label("Message").fill("Sum up the week")
     tab.shot("schedule-edit")
-    for step in ("Review", "Apply"):
+    for step in ("Preview", "Apply"):
         button(dialog, step).click()
     shows(main.get_by_role("row").filter(has_text="Fridays at 07:30"), "Sum up the week")
     button(main, "Remove summary").click()

@@ -99,7 +99,7 @@ class Walk:
                     forms.a_file(self.dialog, "text")
                 else:
                     field.fill(forms.word())
-        for _ in ("Review", "Apply"):
+        for _ in ("Preview", "Apply"):
             if self.dialog.locator("form").count() and not any(self.written):
                 self.submit()
         written, self.written = self.written, None
@@ -146,10 +146,10 @@ def test_a_hire_of_the_demo_answers_outlasts_a_restart_and_is_removed(open_tab, 
     button(tab.go("/team"), "Hire").click()
     dialog.get_by_label("Name", exact=True).fill("Writer")
     dialog.get_by_label("Handle").fill("second")
-    button(dialog, "Review").click()
+    button(dialog, "Preview").click()
     assert "company.yaml" not in dialog.locator(".field-note.bad").inner_text()
     dialog.get_by_label("Name", exact=True).fill("Researcher")
-    button(dialog, "Review").click()
+    button(dialog, "Preview").click()
     apply()
     tab.page.goto("about:blank")
     fresh.stop()

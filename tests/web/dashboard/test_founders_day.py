@@ -35,7 +35,7 @@ class Day:
 
     def apply(self):
         """Each node of a fleet has its own copy of the file, so the founder downloads it."""
-        button(self.dialog, "Review").click()
+        button(self.dialog, "Preview").click()
         button(self.dialog, "Apply").click()
         with self.page.expect_download() as download:
             button(self.dialog, "Download file").click()

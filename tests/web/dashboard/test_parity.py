@@ -64,13 +64,13 @@ def test_errors_name_the_fields_of_their_form(node, tab):
     button(tab.go("/schedules"), "Add").click()
     for label, text in (("Name", "daily"), ("When (cron)", "often"), ("Message", "Report")):
         dialog.get_by_label(label, exact=True).fill(text)
-    button(dialog, "Review").click()
+    button(dialog, "Preview").click()
     assert "schedules[" not in dialog.locator(".field-note.bad").inner_text()
     assert dialog.get_by_label("When (cron)").get_attribute("aria-invalid") == "true"
     tab.shot("add-schedule")
     dialog.get_by_label("When (cron)").fill("0 0 1 1 *")
     dialog.get_by_label("Message", exact=True).fill("Write the digest")
-    button(dialog, "Review").click()
+    button(dialog, "Preview").click()
     shows(dialog, "this duplicates the schedule")
     assert "schedules[" not in dialog.inner_text()
     button(dialog, "Keep as draft").click()
@@ -78,7 +78,7 @@ def test_errors_name_the_fields_of_their_form(node, tab):
     button(tab.go("/data"), "Import").click()
     dialog.get_by_label("Name of the table").fill("days")
     forms.a_file(dialog, "01/02/2027")
-    button(dialog, "Review").click()
+    button(dialog, "Preview").click()
     shows(dialog.get_by_role("alert"), 'give the option "Dates"')
     tab.shot("import-error")
 

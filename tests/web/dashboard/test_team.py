@@ -71,7 +71,7 @@ def apply(tab):
 
 
 def review_and_apply(tab):
-    button(tab.page, "Review").click()
+    button(tab.page, "Preview").click()
     apply(tab)
 
 
@@ -85,11 +85,11 @@ def test_a_founder_hires_edits_raises_a_budget_and_reverts(open_tab, company, ax
     page.get_by_role("combobox", name="Unit", exact=True).select_option(label="Studio / Workshop")
     page.get_by_role("combobox", name="Model").select_option("cheap")
     page.get_by_label("Per day").fill("$2")
-    button(page, "Review").click()
+    button(page, "Preview").click()
     shows(page.get_by_role("alert"), "reference")
     looks(tab, "team-hire", axe)
     page.get_by_label("Goal").fill("Find out: why churn rose")
-    button(page, "Review").click()
+    button(page, "Preview").click()
     shows(page.locator(".diff"), "- name: Researcher")
     looks(tab, "team-diff", axe)
     assert changed_lines() == []

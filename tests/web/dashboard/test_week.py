@@ -17,7 +17,7 @@ FOUNDERS_PAGES = {
     "/work": "cannot work",
     "/work/LUM-1": "get customer",
     "/work/LUM-2": "KeyError",
-    "/work/LUM-3": "not set up correctly",
+    "/work/LUM-3": "a setting is wrong",
     "/work/LUM-4": "I found the cause",
     "/pages": "Deploys",
     "/team": "Security",

@@ -16,6 +16,9 @@ export function toolName(name) {
 /** A request for approval is recorded as the tool's name and its arguments. */
 export const callText = (text) => text.replace(/^\w+__\w+/, toolName);
 
+/** The node's note on an answer, with the names that the page has. */
+export const noteText = (note) => note.replace(/\w+__\w+/, toolName).replace(/\bthe seat\b/, "the agent");
+
 export function capital(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }

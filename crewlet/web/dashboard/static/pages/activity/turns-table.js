@@ -42,8 +42,8 @@ export function withoutRetries(turns) {
   });
 }
 
-/** Beside an item's title, "done" would be read as the state of the item. */
-export const outcomeOf = (outcome) => word(outcome === "ack" ? "did" : "outcome", outcome);
+/** Beside an item's title, "done" would be read as the state of the item, and "waiting" as true now. */
+export const outcomeOf = (outcome) => word(["ack", "suspend"].includes(outcome) ? "did" : "outcome", outcome);
 
 export function Outcome({ outcome, failed }) {
   return html`<${Badge} tone=${toneOfTurn({ outcome, failed })}>${outcomeOf(outcome)}<//>`;

@@ -24,7 +24,7 @@ async function originOf(conversation, exchanges) {
 
 /** Markdown that shows the text as it was typed. An agent reads the source, so nothing is escaped:
  *  a text that Markdown could change goes into a block of code. */
-function asTyped(text) {
+export function asTyped(text) {
   if (text.split("\n\n").every((paragraph) => PLAIN.test(paragraph))) return text;
   const longest = (text.match(/`+/g) ?? []).reduce((most, run) => Math.max(most, run.length), 2);
   const fence = "`".repeat(longest + 1);

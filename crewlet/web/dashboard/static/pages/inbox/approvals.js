@@ -9,8 +9,9 @@ import { html } from "../../lib.js";
 import { coverage } from "../../live.js";
 import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
+import { WhilePaused } from "../team/held.js";
 import { AutomergeField, automergeOf } from "../work/automerge.js";
-import { toolName } from "../../words.js";
+import { noteText, toolName } from "../../words.js";
 import { Chips } from "../parts/bits.js";
 import { Subject } from "../parts/subject.js";
 import { withNames } from "../work/sentence.js";
@@ -43,7 +44,7 @@ function Answers({ run }) {
       verb="run.answer"
       args=${(values) => ({ ...about, text: text(values.words?.trim()), ...automergeOf(values) })}
       label=${label}
-      done=${([row]) => `${nameOf(run.handle)}: ${row.note}`}
+      done=${([row]) => `${nameOf(run.handle)}: ${noteText(row.note)}`}
       ...${props}
       >${children}<//
     >`;
@@ -73,7 +74,8 @@ function Answers({ run }) {
     const drop = { danger: true, confirm: `Drop ${held} for good?` };
     buttons = [button("Continue", yes, back, request), button("Drop", no, drop, request)];
   }
-  return html`<div class="actions">${buttons}</div>`;
+  return html`<${WhilePaused} handle=${run.handle} isMerge=${run.tool === MERGE} />
+    <div class="actions">${buttons}</div>`;
 }
 
 function titleOf(run) {

@@ -4,6 +4,7 @@ import { Avatar, Failure, Name, RunButton, Time, notify } from "../../components
 import { counted } from "../../format.js";
 import { html, store, useLayoutEffect } from "../../lib.js";
 import { href } from "../../router.js";
+import { WhilePaused } from "../team/held.js";
 import { Changes } from "../work/code.js";
 import { MergeFacts } from "./merge-facts.js";
 import { merge, nameOfWork, subjectOf, titleOf, versionOf } from "../work/merging.js";
@@ -75,6 +76,7 @@ export function MergeRow({ row, review, mayAct, children }) {
       <${Fold} class="details" head="Show the diff" hotkey="d">
         <${Changes} handle=${seat} of=${request || key} head=${commit} />
       <//>
+      ${mayAct && html`<${WhilePaused} handle=${seat} isMerge />`}
       ${children}
     </div>
   </li>`;

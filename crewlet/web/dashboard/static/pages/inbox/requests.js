@@ -10,8 +10,9 @@ import { HEADLINES, isMine } from "../../inbox.js";
 import { html, useState } from "../../lib.js";
 import { nameOf, roster } from "../../roster.js";
 import { href } from "../../router.js";
-import { toolName } from "../../words.js";
+import { noteText, toolName } from "../../words.js";
 import { act, write } from "../../writes.js";
+import { WhilePaused } from "../team/held.js";
 import { AutomergeField, automergeOf } from "../work/automerge.js";
 import { Plan, planAction, planOf } from "./plan.js";
 import { MergeButtons, WhatMustChange, subjectOf } from "../work/merging.js";
@@ -69,7 +70,7 @@ export function Answers({ row }) {
   const button = (label, text, props, children = null) =>
     html`<${ActButton} verb="run.answer" label=${label}
       args=${(values) => ({ ...about, text: text(values.words?.trim()), ...automergeOf(values) })}
-      done=${([{ note }]) => `${subject}: ${note}`} ...${props}>${children}<//>`;
+      done=${([{ note }]) => `${subject}: ${noteText(note)}`} ...${props}>${children}<//>`;
   const yes = () => "yes";
   const no = (words) => (words ? `no: ${words}` : "no");
   if (plan) {
@@ -235,7 +236,8 @@ function Content({ row, withMessage, mayAct }) {
   if (row.kind === "question") return html`<${Markdown} text=${row.text} />`;
   const text = html`<p class="said" dir="auto"><${Prose} text=${row.text} /></p>`;
   if (row.kind !== "failed") return text;
-  return html`${withMessage && html`<${FailedMessage} row=${row} />`}${text}
+  return html`${withMessage && html`<${FailedMessage} row=${row} />`}
+    <figure class="agent-words"><figcaption class="muted small">The error</figcaption>${text}</figure>
     ${row.handle && row.conversation &&
     html`<${Fold} class="details" head="Details"><${Cause} row=${row} /><//>`}`;
 }
@@ -259,6 +261,11 @@ export function Request({ row, withSubject = false }) {
       </div>`}
     </div>
     <${Content} row=${row} withMessage=${withSubject} mayAct=${mayAct} />
+    ${mayAct && failed && row.handle &&
+    html`<p class="muted small">
+      ${nameOf(row.handle)} has stopped trying this message. Retry gives it the same message again.
+    </p>`}
+    ${mayAct && html`<${WhilePaused} handle=${row.handle} isMerge=${row.tool === MERGE} />`}
     ${mayAct && html`<div class="actions"><${failed ? Retry : Answers} row=${row} /></div>`}
     ${!mayAct && !failed && html`<${WaitsForOthers} row=${row} />`}
   </div>`;

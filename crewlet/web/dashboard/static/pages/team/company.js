@@ -93,7 +93,7 @@ function Change(props) {
     ${unsaved
       ? html`<${NotSaved} note=${unsaved.note} onClose=${finish} />`
       : html`<${Form} draft=${form.title} initial=${valuesOf(chart)} version=${chart.revision}
-          label=${({ draft }) => (draft.preview ? "Apply" : "Review")} preview=${preview}
+          label=${({ draft }) => (draft.preview ? "Apply" : "Preview")} preview=${preview}
           Preview=${Review} reread=${reread} run=${run} onDone=${applied} onClose=${onClose}
           ...${form} />`}
   <//>`;

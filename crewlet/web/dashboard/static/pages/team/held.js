@@ -1,8 +1,10 @@
-// Why an agent takes no messages now, and the buttons that help.
+// Why an agent gets no work done now, and the buttons that help.
 
 import { useGet } from "../../api.js";
 import { html } from "../../lib.js";
+import { live } from "../../live.js";
 import { nameOf } from "../../roster.js";
+import { href } from "../../router.js";
 import { Hold, causeOf } from "../../states.js";
 import { useSeats } from "../work/status.js";
 
@@ -17,8 +19,31 @@ function Paused({ handle }) {
     <p>After Resume it reads the waiting messages. Work that was stopped stays stopped.</p>`;
 }
 
+/** The state lasts after the last try, until a turn succeeds. */
+function Failing({ handle }) {
+  const { waiting = 0, in_flight: fetched = 0 } = live.use()?.seats.get(handle) ?? {};
+  return html`<div class="banner warn request" role="status">
+    <b>The last try of ${nameOf(handle)} ended with an error</b>
+    <p>
+      ${waiting + fetched > 0
+        ? "It goes on by itself. If a message fails at each try, your inbox asks what to do with it."
+        : "It has nothing left to try, and still takes new messages."}
+    </p>
+  </div>`;
+}
+
+/** What an answer to a request does while its agent is paused. Only a merge does not wait. */
+export function WhilePaused({ handle, isMerge = false }) {
+  if (useSeats().get(handle)?.state !== "paused") return null;
+  const effect = isMerge
+    ? "Merge works at once all the same. Work that you send back waits until you resume it."
+    : "You can decide now, but it acts on that only after you have resumed it.";
+  return html`<p class="muted"><a href=${href("seats", handle)}>${nameOf(handle)}</a> is paused. ${effect}</p>`;
+}
+
 export function HeldBanner({ handle }) {
   const seat = useSeats().get(handle);
+  if (seat?.state === "retry") return html`<${Failing} handle=${handle} />`;
   if (!seat?.held) return null;
   return html`<div class="banner warn request" role="status">
     ${seat.state === "paused"

@@ -33,6 +33,7 @@ import { commas } from "../work/work.js";
 const REFRESH = { every: 5 };
 const TURNS_SHOWN = 15;
 const REPORTS_SHOWN = 20;
+const FAILED_SHOWN = 3;
 const MAIL_SHOWN = 50;
 
 /** These holds end when their cause does, or have their own button in the banner. */
@@ -47,7 +48,8 @@ function Move({ seat }) {
   const others = nodes.filter((node) => node.state === "serving" && node.id !== seat.owner);
   if (!others.length) return null;
   const args = ({ node }) => ({ handle: seat.handle, node });
-  return html`<${ActButton} verb="seat.move" args=${args} label="Move"
+  // If another person moves the seat, an open dialog must not offer other nodes in place of the chosen one.
+  return html`<${ActButton} key=${seat.owner} verb="seat.move" args=${args} label="Move"
     confirm="Move ${seat.name}" undoable>
     <p>It moves when its running turn has ended. Its messages move with it.</p>
     <${SelectField} label="To node" name="node" options=${others.map(({ id }) => id)} />
@@ -104,11 +106,13 @@ function Acts({ seat, working }) {
 
 function useRequests(handle) {
   const rows = inbox.use().data?.rows ?? [];
-  return rows.filter((row) => row.handle === handle && row.kind !== "failed");
+  return rows.filter((row) => row.handle === handle);
 }
 
 function Requests({ handle }) {
-  const rows = useRequests(handle);
+  const all = useRequests(handle);
+  const failed = all.filter(({ kind }) => kind === "failed");
+  const rows = [...all.filter(({ kind }) => kind !== "failed"), ...failed.slice(0, FAILED_SHOWN)];
   const line = (row) =>
     html`<li key=${row.id} class="row tall"><${Request} row=${row} withSubject /></li>`;
   return rows.length > 0 && html`<${Rows} label="Waiting for a person">${rows.map(line)}<//>`;
@@ -202,7 +206,7 @@ function Summary({ handle, seat }) {
   const now = live.use()?.seats.get(handle);
   const dead = html`<a href=${href("dead-letters", { seat: handle })}>${counted(now?.dead, "message")}</a>`;
   // As on the page Team: an agent whose request is open has no turn, but is not idle.
-  const isAsking = useRequests(handle).length > 0;
+  const isAsking = useRequests(handle).some(({ kind }) => kind !== "failed");
   const open = seat.waiting == null ? null : seat.waiting + seat.in_flight;
   return html`<div class="links summary">
     <${Facts} items=${[

@@ -40,25 +40,26 @@ function SignalForm({ handle, id, text, name, onClose }) {
     label="Send" initial=${{ kind: "text" }} run=${run} onClose=${onClose}
     onDone=${() => notify(`${nameOf(handle)} has the signal, and goes on`)}>
     ${({ values }) => html`<p>
-        It is for ${text ? html`“<bdi>${text}</bdi>” (<bdi>${id}</bdi>)` : html`<bdi>${id}</bdi>`}.${" "}
-        ${nameOf(handle)} goes on as soon as it has your value. Only the first signal counts, and it cannot be
-        taken back.
+        ${nameOf(handle)} waits for this answer in the middle of its work on${" "}
+        ${text ? html`“<bdi>${text}</bdi>” (<bdi>${id}</bdi>)` : html`<bdi>${id}</bdi>`}.
+        It goes on as soon as you send it. You can answer only once, and cannot take it back.
       </p>
       <p class="banner">
-        Only the code of ${nameOf(handle)} says which values it expects, and what it does with each. If you have
-        not been told, ask its developer before you send one.
+        A program reads your answer, so it must have the form that the program expects. If you do not know
+        that form, ask the developer of ${nameOf(handle)} first.
       </p>
-      <${SelectField} label="Kind of value" name="kind" options=${KINDS} />
+      <${SelectField} label="Kind of answer" name="kind" options=${KINDS} />
       ${["text", "json"].includes(values.kind) &&
-      html`<${TextField} label="Value" name="value" rows=${2} required maxbytes=${VALUE_BYTES} />`}`}
+      html`<${TextField} label="Your answer" name="value" rows=${2} required maxbytes=${VALUE_BYTES} />`}`}
   <//>`;
 }
 
 function Wait({ wait: { kind, name, until, colleagues }, onSignal }) {
   const time = until && html`<${Time} at=${until} short />`;
   const text = {
-    signal: html`Waits for the signal “<bdi>${name}</bdi>”, a value that a person or a program sends it.
-      ${time && html` If none comes by ${time}, its code goes on without one and decides what to do.`}`,
+    signal: html`Waits for the signal “<bdi>${name}</bdi>”: this work goes on once you, another person or a program
+      has sent it an answer. A chat message does not count as one.
+      ${time && html` At ${time} it stops waiting and goes on without an answer, which is neither a yes nor a no.`}`,
     sleep: html`Waits until ${time}, and then goes on by itself`,
     consult: `Waits for an answer from ${colleagues.map(nameOf).join(", ")}`,
   }[kind];
@@ -106,7 +107,7 @@ export function WaitingTasks({ handle }) {
   const isCut = data?.rows.length === limit;
   const more = isCut && limit < MOST &&
     html`<button type="button" class="link" onClick=${() => setLimit(limit * 10)}>Show more</button>`;
-  const row = (task) => html`<li class="row" key=${task.id}>
+  const row = (task) => html`<li class="row waiting-task" key=${task.id}>
     <div class="grow">
       <b><bdi>${texts.get(task.id)}</bdi></b> <bdi class="muted">${task.id}</bdi>${waitsOf(task)}
     </div>

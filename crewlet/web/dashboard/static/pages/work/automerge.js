@@ -16,14 +16,17 @@ const MERGE_STATES = {
 const MEANING = "What you have written so far is instruction. Merge the work when it passes.";
 
 /** The form's value is `automerge`. A company that merges nothing has no box.
- *  With the `conversation` of the text, and its seat, it warns if the text ends an automerge. */
-export function AutomergeField({ conversation = "", handle = "" }) {
+ *  With the `conversation` of the text, and its seat, it warns if the text ends an automerge.
+ *  `work` names what would merge. */
+export function AutomergeField({ conversation = "", handle = "", work = "the work" }) {
   const isShown = hasMerges.use();
   const path = isShown && conversation ? "/automerge" : null;
   const found = useGet(path, { conversation, handle }, { every: REFRESH_S }).data?.rows[0];
   const { automerge: giver, others = [] } = found ?? {};
   const isHeld = useForm().values.automerge && others.length > 0;
-  const label = giver ? "Keep automerge (your text ends it otherwise)" : "Automerge when the work passes its check";
+  const label = giver
+    ? "Keep automerge. Without this tick your text turns it off, and you are asked before the merge"
+    : `Automerge when ${work} passes its check, without asking me first`;
   return isShown && html`<span class="automerge ${giver ? "is-set" : ""}" title=${MEANING}>
     <${CheckField} name="automerge" label=${label} />
     ${isHeld &&

@@ -98,7 +98,7 @@ function Branch({ item, work, merge, hasDiff = true }) {
     ${(check || files > 0) && html`<${Verdict} work=${work} />`}
     ${work.mergeable && item.assignee !== seat && work.state === "withdrawn" &&
     html`<p class="muted">
-      <${Name} handle=${seat} /> did this work before the item went to another assignee. You can still merge it.
+      <${Name} handle=${seat} /> had finished this work when the item was taken from it. You can still merge it.
     </p>`}
     <${Quotes} quotes=${check?.quotes} />
     <${BranchWords} item=${item} work=${work} />

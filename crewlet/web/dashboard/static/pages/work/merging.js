@@ -44,7 +44,8 @@ export async function merge(offer) {
 /** The fields of a send-back. `place` has the `conversation` and the `handle` of the work. */
 export function WhatMustChange(place) {
   return html`<${TextField} label="What must change?" name="words" rows=${3} required autofocus />
-    <${AutomergeField} ...${place} />`;
+    <p class="muted small">Send back merges nothing. The agent gets your text, and makes a new version.</p>
+    <${AutomergeField} work="the new version of the work" ...${place} />`;
 }
 
 /** What differs between the offer that a dialog was opened for and its review `now`, or null. */

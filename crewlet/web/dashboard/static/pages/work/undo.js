@@ -32,16 +32,20 @@ function Preview({ preview }) {
     <p class="muted">
       ${preview.is_gone
         ? html`<code>${base}</code> no longer has this work, so the undo is only recorded.`
-        : html`A new item reverts this work in <code>${base}</code>, without another question, if the
-            revert passes the check. ${key} keeps its state. To bring the work back, undo that new item.`}
+        : html`This takes the changes of ${key} out of <code>${base}</code> again. A new item gets a commit that
+            reverses them. If that passes the check, it merges by itself, and you are not asked again.`}
     </p>
+    ${!preview.is_gone &&
+    html`<p class="muted">
+      ${key} is not reopened, and no agent does it again. To bring the changes back, undo the new item.
+    </p>`}
     ${begun && html`<p class="banner">An undo has begun already, as <${ItemLink} to=${begun} />.</p>`}
     ${conflicts.length > 0 &&
     html`<p class="banner warn">
       Later changes of ${conflicts.join(", ")} conflict with the undo, so it cannot merge as it is.
       Your inbox will ask whether the agent should resolve that.
     </p>`}
-    <${Listed} title="Commits that are reverted" lines=${merges.map(merge)} />
+    <${Listed} title="Commits that are reversed" lines=${merges.map(merge)} />
     <${Listed} title="It had changed ${counted(preview.file_count, "file")}" lines=${files} count=${preview.file_count} />
     <${Listed} title="Later changes of these files, which stay" lines=${later.map(change)}
       count=${preview.later_count} />
@@ -66,7 +70,7 @@ function UndoForm({ item: key, onClose }) {
     <input type="hidden" name="handle" value=${preview?.handle} />
     <input type="hidden" name="shown" value=${preview?.listing} />
     <${TextField} label="Why (optional)" name="reason" maxlength=${REASON_CHARS} autofocus
-      hint="The agent reads it if you reopen the item." />
+      hint="It is shown on ${key}. The agent reads it only if you reopen ${key}." />
   <//>`;
 }
 
