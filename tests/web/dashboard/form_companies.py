@@ -21,6 +21,8 @@ artifacts: true
 project: ENG
 space: eng
 memory: true
+loop_guard: 1
+retry: {attempts: 1}
 budget: {day: 50 USD}
 integrations: {github: {secret: "${FORM_KEY}"}}
 handler: {python: "tests.web.dashboard.form_companies:work"}
@@ -40,8 +42,13 @@ units:
       - {name: Locked}
 """
 
+_FAILED = set()
+
 
 async def work(turn):
+    if turn.text.startswith("fail once ") and turn.text not in _FAILED:
+        _FAILED.add(turn.text)
+        raise LookupError("The order is missing.")
     if turn.text.startswith("build-"):
         return Suspend(turn.text)
     if turn.seat.handle == "locked":

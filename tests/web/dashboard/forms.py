@@ -206,11 +206,11 @@ def requests(node, key):
     ]
 
 
-def file(node, *steps, **fields):
+def file(node, *steps, seat="dev", **fields):
     """Like `Shop.file`, which cannot count the items that an agent or an undo has filed."""
-    filed = read(node, "work.ls", order="changed", limit=500)["items"]
-    node._numbers = itertools.count(len(filed) + 1)
-    return node.file("dev", *steps, **fields)
+    last_filed = write(node, "work.new", title="Counted", state="dropped")["key"]
+    node._numbers = itertools.count(int(last_filed.partition("-")[2]) + 1)
+    return node.file(seat, *steps, **fields)
 
 
 def asking(page, *steps, then=None):
@@ -251,7 +251,7 @@ def merged_item(node):
 
 REFUND = shop.call("billing__refund", customer="kim", usd=480)
 CHANGE = shop.work("date +%N >> new.txt")
-APPLY = ("Review", "Apply")
+APPLY = ("Preview", "Apply")
 
 # fmt: off
 FORMS = {
@@ -263,8 +263,8 @@ FORMS = {
         "seat.js Acts", at("/seats/dev"), ("Send a message",), "Message", ("Send a message",),
         tasks),
     "signal": Form(
-        "waits.js SignalForm", waiting_task, ("Send the signal",), "Value", ("Send",), answer,
-        once=True),
+        "waits.js SignalForm", waiting_task, ("Send the signal",), "Your answer", ("Send",),
+        answer, once=True),
     "restore": Form(
         "page-acts.js RestoreFromTrash", trashed_page, ("Restore",), "Title", ("Restore",),
         lambda node, route: read(node, "page.show", page=last(route))["title"], once=True),
@@ -325,7 +325,7 @@ FORMS = {
         lambda node, route: read(node, "data.get", store=last(route))["columns"], again=True),
     "import": Form(
         "table-forms.js ImportForm", at("/data"), ("Import",), "Name of the table",
-        ("Review", "Import"), lambda node, route: [rows(node, one) for one in stores(node, route)],
+        ("Preview", "Import"), lambda node, route: [rows(node, one) for one in stores(node, route)],
         also=a_file),
     "new row": Form("store.js RowForm", table, ("Add row",), "note", ("Save",), rows),
     "row": Form(
@@ -367,7 +367,7 @@ FORMS = {
         "artifact.js Share", artifact, ("Share",), "Works for", ("Make link",), days_of_links,
         text=lambda: next(_DAYS), chooses=True),
     "set key": Form(
-        "remedies.js KeyDialog", locked, ("Set key",), "Key", ("Set key",),
+        "remedies.js KeyForm", locked, ("Set key",), "Key", ("Set key",),
         lambda node, route: (node.data.parent / ".env").read_text(), drafts=False),
     "refusal": Form(
         "requests.js Answers", asking("/?id={run}&", REFUND), ("Refuse",),
@@ -396,17 +396,6 @@ FORMS = {
         drafts=False, company=fleet),
 }
 
-# These only ask for a yes. test_dialogs.py completes those that the demo has.
-WITHOUT_FIELDS = [
-    *["approvals.js Answers"] * 3, "artifact.js Actions", "company-forms.js Removal",
-    "dead-letters.js Drop", "dead-letters.js Replay", "delayed.js Task", "fleet.js Drain",
-    "lessons.js Acts", "page.js RestoreButton", "people.js Ending", "people.js Revoke",
-    "remedies.js Remedy", *["requests.js Answers"] * 2, "requests.js Retry",
-    "item-plan.js Aside", "plan.js DropPart", "review.js Accept", "team.js RevertForm",
-    "page-acts.js PurgeForm", "table-forms.js DropForm", "erase.js EraseForm",
-    "schedule-forms.js RemoveSchedule", "waits.js WaitingTasks",
-    "page-acts.js MoveForm",  # its field is a picker: see test_parity.py
-]
 BUILDING_BLOCKS = [
     "acts.js ActButton", "acts.js FormDialog", "company.js Change", "editor.js Editor",
     "thread.js Composer",

@@ -9,9 +9,10 @@ import pytest
 
 from tests.agents.workspaces.conftest import needs_bwrap
 from tests.end_to_end.harness import until
-from tests.web.dashboard import forms
+from tests.web.dashboard import forms, others
 from tests.web.dashboard.browser import Tab
 from tests.web.dashboard.form_companies import code, studio
+from tests.web.dashboard.questions import QUESTIONS
 from tests.web.dashboard.test_static import scripts
 from tests.web.dashboard.test_work_pages import button, shows
 from tests.web.dashboard.work_company import read, write
@@ -157,8 +158,10 @@ def test_the_table_has_every_form():
         for part in re.split(r"(?m)^(?=export |function |const )", path.read_text())
         for _ in makes.findall(part)
     )
-    listed = Counter(form.source for form in forms.FORMS.values() if not form.again)
-    assert made == listed + Counter(forms.WITHOUT_FIELDS + forms.BUILDING_BLOCKS)
+    listed = [form.source for form in forms.FORMS.values() if not form.again]
+    listed += [question.source for question in QUESTIONS.values()]
+    assert made == Counter(listed + forms.BUILDING_BLOCKS)
+    assert others.ACTS.keys() == forms.FORMS.keys()
 
 
 @pytest.mark.certifies(2801)
@@ -280,7 +283,7 @@ def test_an_import_says_what_it_overwrites(node, tab):
         assert choices.input_value() == ""
         if choice:
             choices.select_option(choice)
-        button(form.element, "Review").click()
+        button(form.element, "Preview").click()
         return form.element
 
     def notes():

@@ -1,11 +1,14 @@
 """A second person changes, replaces or deletes the subject of a form that is half filled."""
 
+import re
+
 import pytest
 
 from tests.agents.workspaces.conftest import needs_bwrap
 from tests.end_to_end.harness import until
 from tests.web.dashboard import forms, others
 from tests.web.dashboard.form_companies import code
+from tests.web.dashboard.questions import QUESTIONS
 from tests.web.dashboard.test_forms import (  # noqa: F401 (some are fixtures)
     Filling,
     company,
@@ -43,7 +46,7 @@ NOTE_WRITES = """() => {
   const plain = (window.plainFetch ??= window.fetch);
   window.writes = [];
   window.fetch = (url, options) => {
-    if (String(options?.body).includes("op_id")) writes.push(url);
+    if (options?.body instanceof FormData || options?.body?.includes("op_id")) writes.push(url);
     return plain(url, options);
   };
 }"""
@@ -56,19 +59,48 @@ def catch_up(tab):
 
 def is_refused(form):
     alert = form.locator(".failure, .field-note.bad, .banner.warn[role=alert]")
-    return alert.count() > 0
+    return alert.count() > 0 or submit_of(form).evaluate_all("(all) => all[0]?.disabled")
 
 
-@pytest.mark.certifies(4150)
-@pytest.mark.parametrize(
-    ("name", "company"),
-    [
+def submit_of(form):
+    return form.locator(":scope > .actions > button:last-child")
+
+
+def each_of(table):
+    cases = [
         pytest.param(name, one.company, id=name, marks=[needs_bwrap] * (one.company is code))
-        for name, one in forms.FORMS.items()
-    ],
-)
-def test_a_form_stays_with_its_text_and_no_key_acts(node, tab, name):
-    form = forms.FORMS[name]
+        for name, one in table.items()
+    ]
+    return pytest.mark.parametrize(("name", "company"), cases)
+
+
+def sends_over_nothing(node, tab, route, form, other):
+    """Submit the element `form`, and check that what the other person did is still there."""
+    before, taken = other.left and other.left(node, route), []
+
+    def note(answer):
+        is_trial = b"dry_run" in (answer.request.post_data_buffer or b"")
+        if answer.ok and answer.request.method != "GET" and not is_trial:
+            taken.append(answer.url)
+
+    tab.page.on("response", note)
+    if not submit_of(form).evaluate("(button) => button.disabled"):
+        submit_of(form).click()
+    wait(tab, lambda: taken or is_refused(form))
+    catch_up(tab)
+    tab.page.remove_listener("response", note)
+    said = form.all_inner_texts()
+    if other.left:
+        assert other.left(node, route) == before, said
+    else:
+        assert (taken, is_refused(form)) == ([], True), said
+    assert taken or not other.goes_on, said
+
+
+@pytest.mark.certifies(4150, 4153)
+@each_of(forms.FORMS)
+def test_a_form_keeps_its_text_takes_no_key_and_overwrites_nothing(node, tab, name):
+    form, other = forms.FORMS[name], others.ACTS[name]
     route = form.start(node)
     tab.page.bring_to_front()
     filling = Filling(tab, form, route).open(reload=True)  # the last test's dialog may be open
@@ -76,62 +108,53 @@ def test_a_form_stays_with_its_text_and_no_key_acts(node, tab, name):
     filling.type(text)
     filling.field.focus()
     is_text = not form.chooses and filling.field.get_attribute("type") not in ("date", "number")
+    catch_up(tab)
     tab.page.evaluate(NOTE_WRITES)
 
-    others.ACTS.get(name, others.REVISES_COMPANY)(node, route)
+    other.does(node, route, text)
     catch_up(tab)
     if is_text:
         tab.page.keyboard.press("End")
         tab.page.keyboard.type(KEYS)
-
     assert filling.field.input_value() == text + KEYS * is_text
     assert filling.field.evaluate("(field) => field === document.activeElement")
     assert tab.page.evaluate("writes") == []
     assert tab.page.locator("dialog[open]").count() <= 1
     tab.check()
 
-
-@pytest.mark.certifies(4150, 4153)
-@pytest.mark.parametrize(
-    "name",
-    ["comment", "description", "answer", "send back", "page", "row", "lesson", "reword", "seat"],
-)
-def test_a_write_for_a_changed_subject_keeps_its_text_and_overwrites_nothing(node, tab, name):
-    form = forms.FORMS[name]
-    route, text = form.start(node), form.text()
-    filling = Filling(tab, form, route).open(reload=True)
     filling.type(text)
-    others.ACTS[name](node, route)
-    catch_up(tab)
-    taken = []
-    tab.page.on(
-        "response", lambda one: taken.append(one.url) if one.ok and is_write(one.request) else None
-    )
-    button(filling.element, form.sends[0]).click()
-    wait(tab, lambda: is_refused(filling.element))
-    assert (filling.field.input_value(), taken) == (text, [])
-
-
-def is_write(request):
-    return b"op_id" in (request.post_data_buffer or b"")
+    sends_over_nothing(node, tab, route, filling.element, other)
+    if other.goes_on:
+        until(lambda: forms.count(form, node, route, text), 90)
+    else:
+        assert is_refused(filling.element) and filling.field.input_value() == text
 
 
 @pytest.mark.certifies(4150, 4153)
-@pytest.mark.parametrize("name", others.QUESTIONS)
-def test_a_dialog_without_fields_stays_and_its_yes_undoes_nothing_unseen(node, tab, name):
-    question = others.QUESTIONS[name]
+@each_of(QUESTIONS)
+def test_a_dialog_without_fields_stays_takes_no_key_and_undoes_nothing(node, tab, name):
+    question = QUESTIONS[name]
     route = question.start(node)
-    button(tab.go(route), question.opens).click()
+    tab.page.bring_to_front()
+    tab.go(route)
+    for opener in question.opens:
+        text = opener.format(others.key_in(route))
+        named = re.compile(f"^{re.escape(text)}{r'\d*' * text.endswith('-')}$")
+        tab.page.locator("main").get_by_role("button", name=named).last.click()
     dialog = tab.page.get_by_role("dialog")
-    confirm = button(dialog, question.confirms)
-    confirm.click(trial=True)
-    question.does(node, route)
+    form = dialog.locator("form")
+    submit_of(form).click(trial=True)
     catch_up(tab)
-    confirm.click()
-    wait(tab, lambda: is_refused(dialog))
-    assert question.kept(node, route)
-    tab.page.keyboard.press("Escape")
-    dialog.wait_for(state="detached")
+    title = dialog.get_attribute("aria-label")
+    tab.page.evaluate(NOTE_WRITES)
+
+    question.other.does(node, route, "")
+    catch_up(tab)
+    tab.page.keyboard.type(KEYS)
+    assert (dialog.get_attribute("aria-label"), tab.page.evaluate("writes")) == (title, [])
+    tab.check()
+
+    sends_over_nothing(node, tab, route, form, question.other)
 
 
 @pytest.mark.certifies(4154)
@@ -146,7 +169,7 @@ def test_an_import_is_reviewed_again_if_it_would_overwrite_a_new_row(node, tab, 
     dialog = tab.page.get_by_role("dialog")
     chosen = {"name": "a.csv", "mimeType": "text/csv", "buffer": b"id,note\n3,mine\n"}
     dialog.locator("input[type=file]").set_input_files(chosen)
-    button(dialog, "Review").click()
+    button(dialog, "Preview").click()
     shows(dialog, "The file has 1 row")
     ops = [{"set": added, "values": {"note": "theirs"}}]
     write(node, "data.put", store=forms.last(route), ops=ops)

@@ -12,8 +12,8 @@ from tests.web.dashboard.test_work_pages import button, shows
 
 pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(900)]
 
-ITEMS = 4
-CHANGES = 6
+ITEMS = 6
+CHANGES = 12
 FOCUSED = ".inbox .row.merge:focus-within"
 
 
@@ -121,7 +121,9 @@ class Morning:
 
 
 @pytest.mark.certifies(4150, 4151)
-@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.campaign)])
+@pytest.mark.parametrize(
+    "seed", [1, *(pytest.param(seed, marks=pytest.mark.campaign) for seed in (2, 3, 4))]
+)
 def test_exactly_the_chosen_commits_merge(shop, open_tab, seed):
     tab = open_tab(shop)
     morning = Morning(shop, tab, seed)
