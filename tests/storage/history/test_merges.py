@@ -25,7 +25,7 @@ SEEDS = pytest.mark.parametrize(
     "seeds",
     [
         pytest.param(range(6), id="few"),
-        pytest.param(range(6, 70), id="many", facts=pytest.mark.long),
+        pytest.param(range(6, 70), id="many", marks=pytest.mark.long),
     ],
 )
 
