@@ -10,12 +10,16 @@
 8. background/lander.py: outside any turn, merges what is approved. git/pushing.py makes the push.
 9. machine/pull_rules.py: with `workspace.forge`, a pull request replaces that push.
 
-Three functions can still void a yes: `_apply_to_landing` in consent/comments.py if it may mean two
-branches, `copy_post` in forge/copying.py if it is an edit or too early, and `_said_to` in
-approvals/answers.py in a chat. machine/approvals.py decides whether a review is a yes.
+Three more functions can void an approval:
+
+- `_apply_to_landing` in consent/comments.py, if it could mean either of two branches;
+- `copy_post` in forge/copying.py, if it is an edit or came too early;
+- `_said_to` in approvals/answers.py, in a chat.
+
+machine/approvals.py decides whether a review on the forge counts as an approval.
 
 recording/ stores what people do outside the tracker. lineage/ lists all that they have done
-wherever the work comes from, and machine/consent.py answers each question about a yes or an
+wherever the work comes from, and machine/consent.py answers each question about an approval or an
 objection from that list. consent/ takes their `automerge` and no, and replies to their comments.
 
 Before the turn, turn/start.py chooses the branch. Before each check, git/own_work.py takes off it

@@ -70,8 +70,8 @@ def without_text(scope: Scope, landing: Landing) -> Landing:
     """Return the landing without the conversation's texts.
 
     If the conversation did the work, the landing loses the agent's answer, the check's output and
-    the text of all objections (`objections`). If the conversation only filed or asked for the work,
-    the landing loses the text of the objections that were written in that conversation.
+    the text of all objections. If the conversation only filed or asked for the work, the landing
+    loses the text of the objections that were written in that conversation.
     """
     is_own = _has_worked_on(scope, landing)
     objections = landing.quoted_objections and tuple(

@@ -346,7 +346,8 @@ class CheckHooks:
         """If the turn continues an earlier task, give it the checkout of that task.
 
         The model's log of that task shows its edits, so it expects to find them in the files. A
-        turn that a colleague has asked for may also get the branch of earlier help.
+        turn that a colleague has asked for may also get the branch of the colleague's earlier
+        request.
         """
         workspaces = self._host.workspaces()
         task = await continued_task(turn)

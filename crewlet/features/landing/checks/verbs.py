@@ -1,4 +1,4 @@
-"""The operations with which a person sees an item's branches and diffs, and says yes or no.
+"""The operations with which a person sees an item's branches and diffs, and approves or no.
 
 `decide` is for work that no open request asks about. An open request is answered as a run.
 """

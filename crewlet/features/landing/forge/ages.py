@@ -3,7 +3,7 @@
 | Purpose | Old is | Decided by |
 |---|---|---|
 | the first read of a repository | all from over a day before | `first_read_start` |
-| a yes | a comment or review that is read late, or after a reopening | `timing_of` |
+| an approval | a comment or review that is read late, or after a reopening | `timing_of` |
 | assigning, unassigning or closing | an event of 28 days ago, which may be a repeat | `is_old` |
 | a `ForgeLink` | a year since the last change of a closed item | `has_expired` |
 
@@ -30,7 +30,7 @@ MONTH: Final[timedelta] = RENEWED_AFTER
 YEAR: Final = timedelta(days=365)
 
 type Timing = Literal["timely", "late", "before_reopening"]
-"""A `late` comment cannot be a yes. If it is `before_reopening`, a review cannot either."""
+"""A `late` comment cannot be an approval. If it is `before_reopening`, a review cannot either."""
 
 
 class AgeRules(Struct, frozen=True):

@@ -44,8 +44,8 @@ async def read(
     pull = pull_of(landing)
     of_bots = [one for one in listed if _is_bots(one) and not people.seat(_author(one))]
     objections = {one.id for one in forge.verdicts_in(of_bots) if not one.approves}
-    # `pull.heard` has the reviews that the agent was already sent. Once it has had comments on
-    # lines, the later reviews of those bots count only if they request changes.
+    # `sent_bot_reviews` has the reviews that the agent was already sent. Once it has had comments
+    # on lines, the later reviews of those bots count only if they request changes.
     known_bots = {_author(one) for one in of_bots if one.get("id") in pull.sent_bot_reviews.reviews}
     wanted = (
         one for one in of_bots if not (pull.sent_bot_reviews.lines and _author(one) in known_bots)

@@ -79,7 +79,7 @@ class PostCopier:
         self._written_at = whole_seconds(self._copy.at - self._ahead)
 
     async def record_without_copy(self) -> None:
-        """Note a post without a copy, so that it can stop a merge and cannot direct the agent."""
+        """Store a post without copying it, so that it can stop a merge but not direct the agent."""
         text = issues.whole_text_of(self._post())
         if text or self._approves:
             await self._record_uncopied(hidden=text)
@@ -101,7 +101,7 @@ class PostCopier:
         is_approval = parsed.meaning == "go-ahead" and self._by.name in self._approvers
         requests = await self._open_requests() if is_approval else []
         later = [run for run in requests if self._written_at < whole_seconds(run.opened_at)]
-        # A newer request that is not about a merge, as for a tool call, must not get this yes.
+        # A newer request that is not about a merge, as for a tool call, must not get this approval.
         if not all(map(asked_merge_of, later)):
             await self._reply("early", TOO_EARLY.format(login=sender_of(self._event)))
             return
@@ -123,8 +123,8 @@ class PostCopier:
     ) -> None:
         """Copy an act without a text of its own, such as a label, described by `text`.
 
-        It answers no question or request. Unless it `check_collaborator`, it is only noted, as in
-        `record_without_copy`, and `hidden` is a fuller description that the agent must not read.
+        It answers no question or request. Without `is_collaborator`, it is stored but not copied to
+        the item. `hidden` is then a fuller description, which the agent must not read.
         """
         if not is_collaborator:
             await self._record_uncopied(text, "" if hidden == text else hidden)
@@ -163,7 +163,7 @@ class PostCopier:
         return review is None or not await self._forge.lines_of(self._copy.number, review)
 
     async def _remember_approval(self, *, is_automerge: bool) -> None:
-        """Store that this post is a yes, in place of its writer's earlier one of that kind."""
+        """Store that this post is an approval, in place of its author's last of that kind."""
         id, wording = next(iter(digests_of([self._event]).items()))
         approval = ApprovalComment(
             self._by.name, is_automerge, self._copy.number, id, wording.digest
@@ -197,7 +197,7 @@ class PostCopier:
     async def _record_uncopied(
         self, text: str = "", hidden: str = "", *, is_approval: bool = False
     ) -> None:
-        """Store an act that the item gets no copy of. Only a review shows its text `hidden`."""
+        """Store an act that the item gets no copy of. Only `crewlet review` shows `hidden`."""
         content = text or within(hidden, issues.MAX_COMMENT_BYTES)
         may_object = content and read_comment(content, self._names).meaning != "courtesy"
         effect: Effect = "yes" if is_approval else "words" if may_object else "courtesy"

@@ -134,7 +134,7 @@ async def _sweep(forges: Forges) -> None:
 
 
 def _on_webhook(forges: Forges, topic: str, event: Event) -> None:
-    """Count a forge's webhook as news, which brings the next poll forward."""
+    """Bring the next poll forward when a forge's webhook arrives."""
     if event.type == types.RAW_WEBHOOK and event.source in FORGES:
         forges.wakeups += 1
 

@@ -83,7 +83,7 @@ class ForgeLink(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_by_stranger: bool = field(default=False, name="is_strangers")
     """A stranger has written the issue."""
     has_outsider_text: bool = field(default=False, name="has_guest")
-    """The item has the words of a person without a role."""
+    """The item has a text by a bot, or by a person without a role."""
     omitted: tuple[str, ...] = ()
     """The ids of strangers' comments, which the item did not get."""
     copies: tuple[Copy, ...] = ()
@@ -108,7 +108,7 @@ class ForgeLink(Struct, frozen=True, kw_only=True, omit_defaults=True):
     description: PostDigest = PostDigest("", 0.0)
     """The pull request's description, as the node has written it or last read it."""
     approval_comments: tuple[ApprovalComment, ...] = field(default=(), name="yeses")
-    """Each approver's latest yes of each kind, so that its edit or deletion is noticed."""
+    """Each approver's latest approval of each kind, so that its edit or deletion is noticed."""
     quoted: QuotedPosts | None = None
     """Set while the item is being reopened with a quote of the posts that it has missed."""
 

@@ -38,9 +38,9 @@ def with_reviews(
 ) -> PullSnapshot:
     """Put the reviews on the node's clock, and add the current `approvals` to people's acts.
 
-    An approval with a text that the item has no copy of is words too. That happens before the
-    review is copied, and when a text is edited into it later. `names` are those by which a comment
-    may address the agent.
+    An approving review with a text also counts as an objection if the item has no copy of that
+    text. That happens before the review is copied, and when a text is edited into it later. `names`
+    are those by which a comment may address the agent.
     """
     known = snapshot.consent.acts
     copied = {one.review for one in known if one.is_objection}

@@ -80,7 +80,7 @@ def unread(posts: Iterable[Delivery], known: PostDigests, now: float) -> list[Un
     for post in posts:
         texts = list(_texts(post))
         # A new post that was already edited counts twice: as the post, and as an edit with its own
-        # time. A yes may have come between the two, and the edit must end it.
+        # time. An approval may have come between the two, and the edit must end it.
         first = {one.id: _UNREAD_EDIT if one.looks_edited else one.wording for one in texts}
         if texts[0].id not in known:
             found.append(Unread(post, first))
@@ -125,5 +125,5 @@ def _edited_at(wording: PostDigest, last: PostDigest, now: float) -> float | Non
     is_older_read = wording.changed_at < last.changed_at
     if wording.digest == last.digest or is_older_read:
         return None
-    # GitHub need not tell when a review was edited. In doubt, it counts as edited just now.
+    # GitHub need not tell when a review was edited. If it does not, it counts as edited just now.
     return wording.changed_at if wording.changed_at > last.changed_at else now

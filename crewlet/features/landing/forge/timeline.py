@@ -11,7 +11,7 @@ type Cause = Literal["account", "account or machine", "account or other", "machi
 """Who really causes an entry: the `account` that it names, a `machine`, or some `other` person."""
 
 type Meaning = Literal["words", "harmless", "post", "state"]
-"""Only `words` may object to a merge by themselves.
+"""Only an entry with the meaning `words` counts as an objection to the merge.
 
 The node reads a `post` with the thread's comments and reviews. It learns of a change of `state`
 from the issue, the pull request or git.
@@ -88,5 +88,5 @@ KINDS: Final[Mapping[str, Mapping[str, Kind]]] = {"github": _GITHUB, "gitea": _G
 
 
 def kind_of(vendor: str, name: str) -> Kind:
-    """Return what the entry is. One that the table lacks counts as its account's words."""
+    """Return what the entry is. One that the table lacks counts as an objection."""
     return KINDS[vendor].get(name, Kind("account", "words"))

@@ -96,7 +96,7 @@ class ForgeTracker:
     ) -> None:
         """File an item for the seat's approver that has the remedy, once for each `reference`.
 
-        It is not a question, because no answer would mend anything.
+        It is not a question, because no answer would fix anything.
         """
         if await self._newest_with(reference):
             return

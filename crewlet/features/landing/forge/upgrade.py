@@ -54,7 +54,7 @@ def as_act(post: dict[str, Any]) -> dict[str, Any]:
 
 
 async def _approval_comments(store: Store, item_id: str, link: ForgeLink) -> list[ApprovalComment]:
-    """Return the yeses that the node has taken from the item's threads, and that still count.
+    """Return the approvals that the node has taken from the item's threads, and that still count.
 
     The link had the time of each copied post, and no id. So each post of that moment is watched.
     """
@@ -79,7 +79,7 @@ async def _approval_comments(store: Store, item_id: str, link: ForgeLink) -> lis
 
 
 async def _convert_posts(upgrade: Upgrade) -> None:
-    """Turn the posts that a link of a release up to 0.11.0 has noted into acts and yeses."""
+    """Turn the posts that a link of a release up to 0.11.0 has noted into acts and approvals."""
 
     async def write(entry: Entry) -> None:
         # An unreadable row stops each merge.

@@ -1,4 +1,4 @@
-"""Makes an item with `--plan` wait for a person's yes before work begins.
+"""Makes an item with `--plan` wait for a person's approval before work begins.
 
 1. The tracker stores which items wait (work/tracker/plans.py). It decides that with each write.
 2. limits.py: a turn on such an item gets only harmless tools, and is told to plan.

@@ -13,7 +13,7 @@ from crewlet.turns.runs.state_machine import Run
 
 
 async def finish(host: Host, run: Run, giver: Giver | None) -> str:
-    """Return what a person must know of their yes, or ''. The goal has its `automerge` by now."""
+    """Extend the goal's `automerge` to the plan's items. Return a note for the approver, or ''."""
     proposal = proposal_in(run)
     assert proposal is not None
     items = [await read_item(host.state_logs, one.key) for one in proposal.items]

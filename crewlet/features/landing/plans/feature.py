@@ -1,6 +1,10 @@
 """Adds plans to a node. With `--plan`, a person approves an agent's proposal before work begins.
 
-The other modules load the tracker, and are imported on first use.
+Until that approval, a turn on the item gets only tools that change no file, and is told to write a
+plan. Its answer becomes the plan's text, and a request then asks a person to accept it.
+
+This file registers the hooks for those steps, and a background task that keeps one request open for
+each waiting plan. The modules that do the work load the tracker, so they are imported on first use.
 """
 
 from functools import cached_property, partial
@@ -34,7 +38,7 @@ SYNC_EVERY_S: Final = 2.0
 """How often requests are compared with their plans while one waits."""
 
 IDLE_SYNC_EVERY_S: Final = 30.0
-"""The same while none waits. Only a change on another node needs this poll."""
+"""How often that is done while no plan waits. Only a change on another node needs this poll."""
 
 LINGER_S: Final = 0.2
 
@@ -93,7 +97,7 @@ class Plans(PlanRequests, PlanGate):
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._is_in_use = True  # until a look has found that no plan waits
+        self._is_in_use = True  # until a sync has found that no plan waits
         self.chore = Chore(
             "plans", self._sync_requests, self._every_s, first_s=SYNC_EVERY_S, linger_s=LINGER_S
         )

@@ -1,4 +1,4 @@
-"""Gives a turn only harmless tools while its item waits for a plan's yes, and tells it to plan.
+"""Gives a turn only harmless tools until its item's plan is accepted, and tells it to plan.
 
 A colleague whom the turn asks works for the same item, and so gets the same limits.
 """
@@ -81,7 +81,7 @@ async def apply_limit(host: Host, turn: Turn, key: str) -> Outcome | None:
 async def skip_if_waiting(host: Host, work: PendingTurn, why: str) -> Defer | None:
     """Skip the messages about an item that waits, for a seat that the node cannot limit.
 
-    The yes wakes the item's assignee anew.
+    The approval wakes the item's assignee anew.
     """
     key = work.partition.key.removeprefix(f"{TRACKER}:")
     events = map(event_of, work.messages)

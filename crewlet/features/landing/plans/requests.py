@@ -1,8 +1,8 @@
 """Keeps one open request for each plan that waits for a person, and applies their answer.
 
 The tracker has the plan, and a request only shows it. Its id derives from the plan's last change,
-so each look can tell whether the request is missing, outdated or answered. That also finishes what
-a crash has interrupted.
+so each update can tell whether the request is missing, outdated or answered. That also finishes
+what a crash has interrupted.
 """
 
 import asyncio
@@ -135,7 +135,7 @@ class PlanRequestService:
         await host.runs.ask_person(seat, id, origin, proposal.action, request, of=people)
 
     async def apply_answer(self, run: Run) -> None:
-        """Apply the request's answer. If that fails, the next look does it."""
+        """Apply the request's answer. If that fails, the next update does it."""
         with suppress(CrewletError, TimeoutError):
             async with self._updating:
                 await self._apply(run)
@@ -164,10 +164,10 @@ class PlanRequestService:
                 raise StoreUnavailable(f"the broker did not confirm the answer on {shown.key}")
 
     async def current(self, run: Run, *, is_yes: bool, by: str) -> Run:
-        """Return the request that an answer to `run` goes to. Raises Refused for an outdated yes.
+        """Return the request that an answer to `run` goes to. Raises Refused if it is outdated.
 
-        Ada reads the plan, edits a part, and accepts. Her yes goes to the renewed request. If an
-        agent or Bob has changed the plan, she must read it again.
+        Ada reads the plan, edits a part, and accepts. Her approval goes to the renewed request. If
+        an agent or Bob has changed the plan, she must read it again.
         """
         host, shown = self._host, proposal_in(run)
         if shown is None or (run.request is not None and run.request.verdict):

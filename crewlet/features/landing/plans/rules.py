@@ -38,7 +38,8 @@ def text_after(plan: WaitingPlan, turn_text: str, turn_id: str, *, is_planner: b
     """Return the plan's text after a turn that wrote `turn_text`. None if it proposes nothing.
 
     `is_planner`: the turn was the assignee's, on the goal itself. If it has changed no part, it may
-    only have replied to a comment. So the text that stands is kept before its words.
+    only have replied to a comment. So its text is added to the existing plan, and does not replace
+    it.
     """
     has_changed = turn_id in plan.changing_turns
     if plan.has_begun:

@@ -154,7 +154,7 @@ class RepositoryPoller:
         failures: ThreadFailures,
         began: float,
     ) -> bool:
-        """Give one thread to the reader, and return whether it had news.
+        """Give one thread to the reader, and return whether it had new events.
 
         If that fails, the thread gets a cursor of its own, so that the others can go on.
         """
@@ -176,7 +176,7 @@ class RepositoryPoller:
         return has_new_events
 
     async def peek(self, issue: Payload, cursor: Cursor) -> Thread:
-        """Read one thread now, on a copy of the cursor, so the next poll sees the same news."""
+        """Read one thread now, on a copy of the cursor, so the next poll sees the same events."""
         number = fields.number(issue, "number") or 0
         own = cursor.behind.get(number, cursor)
         return Thread(number, issue, await self.history(issue), Cursor(own.since, dict(own.done)))

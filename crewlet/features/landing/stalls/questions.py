@@ -1,7 +1,7 @@
 """Decides whether an open question to a person on an item still matters. No I/O.
 
-`open_item` is the item with its recent acts. The node's reminder about a stalled item has
-REMINDER_TAG in place of a turn's id.
+The node's own reminder about a stalled item can be such a question. It is recognised by
+REMINDER_TAG, which it has in place of a turn's id.
 """
 
 from functools import partial

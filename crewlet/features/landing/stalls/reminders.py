@@ -30,13 +30,13 @@ from crewlet.storage.statelog.operation_id import derived_op_id
 _STALLED: Final = "nothing will move this item"
 
 CONFIRM_S: Final = 1.0
-"""The wait before a second look. A turn that has just ended is not on its item yet."""
+"""The wait before the items are read again. A turn that has just ended is not on its item yet."""
 
 log = structlog.get_logger(__name__)
 
 
 async def sweep(host: Host, started: datetime, lease: SeatLease) -> None:
-    """Withdraw outdated questions, and remind of the items that two looks find stalled.
+    """Withdraw outdated questions, and remind of the items that two reads find stalled.
 
     The very first sweep only stores `started`. Items that last changed before then are never
     reminded of.

@@ -143,8 +143,8 @@ def _mergeable(
 def _of_landings(landings: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait]:
     """Return what each item's branch waits for, by the item's conversation.
 
-    Waiting for the agent to read news counts only if the agent has mail. Without it, nothing would
-    wake the agent, so the item needs a reminder.
+    Waiting for the agent to read a comment counts only if the agent has mail. Without it, nothing
+    would wake the agent, so the item needs a reminder.
     """
     found: dict[str, Wait] = {}
     for landing in landings:

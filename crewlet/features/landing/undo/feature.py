@@ -33,7 +33,7 @@ SEARCH_EVERY_S: Final = 30.0
 """How often a base is searched for reverts."""
 
 FIRST_SEARCH_S: Final = 3.0
-"""The wait before the first look, in which the lander loads the seat's landings."""
+"""The wait before the first search, in which the lander loads the seat's landings."""
 
 VERBS: Final = Verbs[Host]()
 

@@ -40,10 +40,10 @@ SKEW: Final = timedelta(days=1)
 """How far the clock that dates a commit may be ahead of the node's."""
 
 MAX_COMMITS: Final = 500
-"""The most new commits, and the most earlier ones of the same files, that one look reads."""
+"""The most new commits, and the most earlier ones of the same files, that one search reads."""
 
 MAX_COMPARED: Final = 20
-"""The most merges that one look compares, besides those that a message names."""
+"""The most merges that one search compares, besides those that a message names."""
 
 MAX_NAME_CHARS: Final = 100
 

@@ -180,7 +180,7 @@ class ItemWatch:
         return max([woken_at, *before_last_turn])
 
     async def poll(self, exact: bool) -> None:
-        """Read the item, and stop the turn or pass it the news. Raises StoreUnavailable and Fenced.
+        """Read the item, and stop the turn or pass it changes. Raises StoreUnavailable and Fenced.
 
         With `exact`, the read sees every change that has been confirmed to its writer.
         """
@@ -222,7 +222,7 @@ class ItemWatch:
         return self._ending is not None
 
     def _plan_wait_if_writing(self, rules: Rules) -> Act | None:
-        """Return the act since which the item waits for a plan's yes, if this turn can write.
+        """Return the act since which the item waits for a plan's approval, if this turn can write.
 
         A program that has outlived its node still has the tools with which it was started.
         """
@@ -247,7 +247,7 @@ class ItemWatch:
 
     async def _forward_changes(self, rules: Rules) -> None:
         """Pass each new write of a person to the turn, as one note."""
-        # A yes to a plan needs a turn of its own, which has all tools.
+        # The approval of a plan needs a turn of its own, which has all tools.
         plan_approvals = {
             x.position for x in rules.item.acts if x.field == PLAN and x.new in RELEASES
         }

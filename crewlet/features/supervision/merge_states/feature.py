@@ -83,7 +83,7 @@ class NodeStates(MergeStates):
     @override
     async def watch(self, verb: str, args: Mapping[str, object]) -> Effect | None:
         text = str(args.get("text", ""))
-        if text == "yes":  # the command's own note says what a yes does
+        if text == "yes":  # the command's own note says what an approval does
             return None
         if verb == "send" and not args["automerge"]:
             has_keys = mentions.keys_of(text, self._host.company())

@@ -15,7 +15,7 @@ FORGOTTEN_AFTER: Final = timedelta(hours=1)
 MAX_ALARM_CHARS: Final = 450
 
 type SentAlerts = dict[str, datetime | None]
-"""The keys of the troubles that were sent, each with the time at which it went away, or None."""
+"""The keys of the alerts that were sent, each with the time at which it went away, or None."""
 
 
 class Alert(Struct, frozen=True, kw_only=True):
@@ -42,7 +42,7 @@ def of_alarm(alarm: Alarm) -> Alert:
 
 
 def of_need(row: Need) -> Alert | None:
-    """Turn a row of "Needs you" into a trouble, if it is about unfinished tasks or an item.
+    """Turn a row of "Needs you" into an alert, if it is about unfinished tasks or an item.
 
     Return None for any other row, because it gets an alarm or a notice of its own.
     """
@@ -61,11 +61,11 @@ def of_need(row: Need) -> Alert | None:
 def due(
     alerts: Sequence[Alert], sent: SentAlerts, previous_keys: Set[str], begun_by: datetime
 ) -> list[Alert]:
-    """Return the troubles to send now, as many as fit one notice.
+    """Return the alerts to send now, as many as fit one notice. The rest follow next round.
 
-    The rest follow in the next round. A trouble must have begun by `begun_by`, and have a key that
-    was not `sent` yet. That key must also have been `previous_keys` in the round before, because
-    after a start or a sleep, old messages look stalled for a moment.
+    An alert must have begun by `begun_by`, and have a key that is not in `sent`. That key must also
+    be in `previous_keys`, the keys of the round before. Otherwise old messages would raise a false
+    alert after a start or a sleep, when they look stalled for a moment.
     """
     found: list[Alert] = []
     size = 0

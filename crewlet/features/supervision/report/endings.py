@@ -24,7 +24,7 @@ CODE: Final = "work_unfinished"
 MAX_NAME_CHARS: Final = 80
 
 ABOUT_BRANCH: Final = ("check_failed", "unpushed")
-"""The endings that later work on the branch can mend."""
+"""The endings that later work on the branch can fix."""
 
 
 def unfinished_kind(

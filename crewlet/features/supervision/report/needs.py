@@ -56,7 +56,7 @@ def of_item(
     """Return the first thing that the item needs of a person, or None.
 
     In order: an answer from one of `people`, a review, work that is assigned to one of them, an
-    assignee, or a look because it has stalled.
+    assignee, or attention because it has stalled.
     """
     item = open_item.item
     row = Need(
@@ -103,7 +103,7 @@ def of_item(
 
 
 def _commit_to_merge(open_item: OpenItem, facts: rules.Facts | None) -> str:
-    """Return the commit that a yes on this item would merge, or '' if it merges none."""
+    """Return the commit that an approval on this item would merge, or '' if it merges none."""
     if facts is None or not questions.has_only_reminders(open_item):
         return ""
     return facts.mergeable.get((open_item.item.key, open_item.item.assignee or ""), "")

@@ -61,7 +61,7 @@ class Sender:
         self._host = host
         self._sent = Sent()
         self._stored = b""  # `_sent` as the store has it; empty until it is read
-        self._previous_keys: set[str] = set()  # the keys of the troubles in the last round
+        self._previous_keys: set[str] = set()  # the keys of the alerts in the last round
         self._first_try: datetime | None = None  # when the report that is due was first read
 
     async def for_fleet(self, lease: SeatLease) -> None:
@@ -126,7 +126,7 @@ class Sender:
         self._sent.reminded = await remind(self._host, self._sent.reminded)
 
     async def _send_alerts(self, found: Sequence[Alert]) -> None:
-        """Send the new troubles that have lasted long enough, in one notice."""
+        """Send the new alerts that have lasted long enough, in one notice."""
         now = self._host.clock.now()
         min_duration = timedelta(seconds=self._host.company().approvals.alarms_after_s)
         due = alerts.due(found, self._sent.alerts, self._previous_keys, now - min_duration)

@@ -50,8 +50,8 @@ by giving each input to each landing that
 
 [reason.py](../../crewlet/features/landing/checks/machine/reason.py) has
 [the rule](../reference/consent.md#the-rule) that allows a merge.
-The row's `claim` is the commit that was called finished.
-Its `yes` says who approved which commit, and when.
+The landing's `claimed_commit` is the commit that was called finished.
+Its `approval` says who approved which commit, and when.
 
 ## The way to the base
 

@@ -49,7 +49,7 @@ ROUND_EVERY_S: Final = 2.0
 """The wait between two rounds, unless a landing changes earlier."""
 
 FULL_ROUND_EVERY_S: Final = 30.0
-"""The period of the slower work: to reload the landings, look at idle ones, and fetch bases."""
+"""How often the landings are reloaded, the idle ones are examined, and the bases are fetched."""
 
 WAIT_AFTER_HOLD_S: Final = 10.0
 """The wait after a hold has ended. That usually wakes the agent, and its turn should go first."""
@@ -61,7 +61,7 @@ MAX_CONCURRENT_RECHECKS: Final = 2
 """How many of a seat's branches that are not yet approved may be checked at once."""
 
 _IDLE_STATES: Final = ("pushed", "passed", "declined", "submitted")
-"""The states in which a landing needs a look only every FULL_ROUND_EVERY_S."""
+"""The states in which a landing is examined only every FULL_ROUND_EVERY_S."""
 
 _ERRORS: Final = (BrokerError, CrewletError, GitFailed, Damaged, OSError)
 
@@ -118,8 +118,8 @@ class Lander:
     async def _run_round(self) -> None:
         """Do one round: take people's answers, and move each open branch on.
 
-        Every FULL_ROUND_EVERY_S the round `is_full`: it reloads the landings, and also looks at the
-        idle ones.
+        Every FULL_ROUND_EVERY_S the round is a full one. It then reloads the landings, and also
+        examines the idle ones.
         """
         landings = self._controller.landings
         if is_full := self._now() - self._loaded_at >= FULL_ROUND_EVERY_S:
@@ -147,9 +147,9 @@ class Lander:
         """Do the next step for one branch. After its pending effects, the first case applies:
 
         - Its workspace, its repository, its check or an item is gone: withdraw it.
-        - People have written since the yes: pass their words to the landing.
-        - It waits for a person, or its request has expired: look for news in its lineage. A waiting
-          one is held instead, if an item holds it.
+        - People have written since the approval: pass their comments to the landing.
+        - It waits for a person, or its request has expired: update the request with what people
+          have done since. If an item holds waiting work, store that hold instead.
         - It waits for the seat's reviewer: take the review's verdict, if there is one.
         - It is due: start a task for its check and merge.
         """
@@ -187,7 +187,7 @@ class Lander:
             self._start(landing)
 
     async def _consent_that_voids_approval(self, landing: Landing) -> Consent | None:
-        """Return what people have done if that ends the landing's yes.
+        """Return what people have done if that voids the landing's approval.
 
         With an open pull request, the task that reads the forge does this.
         """
@@ -200,7 +200,9 @@ class Lander:
         """Apply the moves of its items back to `todo` or `doing`, except a running turn's own."""
         if landing.moves:
             async with self._controller.locked(landing) as apply:
-                landing = await apply(None)  # a turn may have claimed it again since the look began
+                landing = await apply(
+                    None
+                )  # a turn may have claimed it again since the round began
                 for move in () if is_in_turn(self._controller, landing) else landing.moves:
                     landing = await apply(inputs.MovedBack(move))
         return await apply_moves_back(self._controller, landing)
@@ -208,7 +210,8 @@ class Lander:
     async def _lost_items(self, landing: Landing) -> tuple[str, ...]:
         """Return the keys of the branch's items that were closed or taken from the seat.
 
-        An exact read costs a write to the tracker's log. So it is made only to confirm a cheap one.
+        An up-to-date (`exact`) read costs a write to the tracker's log. So it is made only to
+        confirm a cheap one.
         """
         if not await HoldFinder(self._host, self._seat, exact=False).lost_items(landing):
             return ()
@@ -220,7 +223,7 @@ class Lander:
         if hold is not None:
             async with self._controller.locked(landing) as apply:
                 if self._controller.landings.get(landing.id) == landing:
-                    # Else a turn has just read the words.
+                    # Otherwise a turn has changed the landing, and may have read the comment.
                     await apply(inputs.Held(hold))
         return hold is not None
 

@@ -40,7 +40,7 @@ class LeftoverFinder:
         self._compared: set[tuple[str, str]] = set()  # the (base, head) that were found unmerged
 
     async def sweep(self) -> None:
-        """Offer stranded branches, note those whose task has ended, and clear the gone ones."""
+        """Ask about stranded branches, flag those whose task has ended, and forget gone ones."""
         controller = self._controller
         spec = self._host.company().workspaces.get(self._seat)
         if spec is None or not spec.merges or (workspaces := self._host.workspaces()) is None:
@@ -86,8 +86,9 @@ class LeftoverFinder:
     async def _ask_if_stranded(self, landing: Landing) -> None:
         """Ask a person about a branch that waits for a colleague's reply which no turn will read.
 
-        The questions are read before the mailbox. A closed question's reply has reached the mailbox
-        by then, so an empty mailbox proves that it is gone.
+        The questions must be read before the mailbox. If a question is closed, its reply was
+        already put into the mailbox. So an empty mailbox then proves that no turn will read the
+        reply.
         """
         channels = await colleagues.unsettled_questions(self._host, landing)
         if not channels or any(one.state != "closed" for one in channels):

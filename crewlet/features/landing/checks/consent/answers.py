@@ -3,8 +3,8 @@
 `apply_answer` applies one answer. The other functions find answers: in the stored requests, in a
 turn's messages, or in a mailbox that no turn is reading.
 
-The request is stored as a run, and the branch's state as a landing. This carries the answer from
-the one to the other, also while the seat is paused. The answer starts no turn of the agent.
+The request is stored as a run, and the branch's state as a landing. This module copies the answer
+from the run to the landing, also while the seat is paused. The answer starts no turn of the agent.
 """
 
 from contextlib import suppress

@@ -1,6 +1,7 @@
-"""Sets `automerge`, a yes in advance, when a comment on an item ends with `crewlet automerge`.
+"""Sets `automerge`, an approval in advance, from an item's comment `crewlet automerge`.
 
-If the comment cannot set it, the node replies with the reason.
+That must be the comment's last line. If the comment cannot set it, the node replies with the
+reason.
 
 This runs when the tracker's notification of the comment is delivered, before it wakes any seat. It
 cannot run later from the item's history: only the notification says whether a person or their

@@ -2,9 +2,9 @@
 
 Such a comment is for the node, so it starts no turn of the agent.
 
-A yes is taken from the notification that the comment puts into the seat's mailbox, and never from
-the item's history. Only the notification says whether a person or their assistant wrote it. And an
-old comment has none, so it cannot count a second time.
+The comment is taken from the notification that it puts into the seat's mailbox, and never from the
+item's history. There are two reasons. Only the notification says whether a person or their
+assistant wrote it. And an old comment has no notification, so it cannot count a second time.
 """
 
 from contextlib import aclosing, suppress
@@ -182,9 +182,9 @@ class _Comment:
         return post, known or post.handled_as, answers_request(landing, thread, post)
 
     async def _was_stored_as_answer(self, landing: Landing) -> bool:
-        """Whether this comment was already stored as a yes or a no.
+        """Whether this comment was already stored as an approval or a refusal.
 
-        It then stays one, even if its text would be read as words today.
+        It then stays one, even if its text would be read as an ordinary comment today.
         """
         stored_effects = (
             one.effect for one in landing.handled_comments if one.event_id == self._event.id
@@ -203,8 +203,9 @@ class _Comment:
     ) -> CommentEffect:
         """Store the comment's effect, and return it. It is safe to repeat.
 
-        If the comment `answers` the landing's request, a yes or no goes to that request. Otherwise
-        it goes to the landing. One that the landing no longer accepts counts as "words".
+        If the comment `answers` the landing's request, an approval or a refusal goes to that
+        request. Otherwise it goes to the landing. If the landing no longer accepts it, it counts as
+        an ordinary comment ("words").
         """
         handled = HandledComment(post.position, effect, self._event.id)
         at = post.at if post.thread else self._event.timestamp

@@ -1,4 +1,4 @@
-"""Makes the erasure of a conversation hold the unmerged work that has come from it.
+"""Makes work need an approval after the conversation that it came from is erased.
 
 Before a merge, the node reads what people did in each conversation that has led to the work.
 """
@@ -21,7 +21,7 @@ That person's `automerge` must not end the act, which may stand for another pers
 
 
 class ErasureRecorder(Eraser):
-    """Records an objection in the erased conversation, so that its work needs a yes.
+    """Records an objection in the erased conversation, so that its work needs an approval.
 
     A message is recorded only when the seat takes it. Without this act, "do not merge" to a
     paused lead would be deleted from the inbox, and the work would merge.

@@ -1,12 +1,12 @@
 """Tells a person that their comment on a goal keeps its parts from merging by themselves.
 
 A goal is an item that is split into parts. Under `merge: auto`, a comment on it may change what the
-parts should do, so each then needs a yes. An approver's `crewlet approve` on the goal frees them
-again.
+parts should do, so each then needs an approval. An approver's `crewlet approve` on the goal frees
+them again.
 
 Only the notification of a comment says whether a person or their assistant wrote it; the item's
-history does not. So the node records each such yes in a comment of its own, where later reads of
-the tracker find it.
+history does not. So the node records each such approval in a comment of its own, where later reads
+of the tracker find it.
 """
 
 from datetime import datetime
@@ -55,7 +55,7 @@ async def handle_change(host: Host, delivery: Delivery) -> None:
 
 
 async def _reply_on_goal(host: Host, delivery: Delivery, change: Change) -> None:
-    """If the item is a goal with parts under `auto`, confirm a yes or explain how to give one."""
+    """On a goal with parts under `auto`, confirm an approval or explain how to give one."""
     company = host.company()
     if all(spec.merge != "auto" for spec in company.workspaces.values()):
         return
@@ -99,7 +99,7 @@ async def _reply_on_goal(host: Host, delivery: Delivery, change: Change) -> None
 
 
 def _parse_comment(host: Host, goal: Detail, number: str | None) -> ParsedComment:
-    """Return what the goal's comment `number` means. Thanks that answer a question are words."""
+    """Return what the goal's comment `number` means. "Thanks" as an answer may object."""
     comment = next((one for one in goal.comments if str(one.number) == number), None)
     if comment is None:
         return _PLAIN_COMMENT
@@ -108,7 +108,7 @@ def _parse_comment(host: Host, goal: Detail, number: str | None) -> ParsedCommen
 
 
 async def _has_request(host: Host, goal: Detail, at: datetime) -> bool:
-    """Whether a yes at that time may be meant for a tool call, or for the goal's own branch."""
+    """Whether an approval at that time may be for a tool call, or for the goal's own branch."""
     return any(map(is_waiting, await LandingStore(host.store).of_item(goal.id))) or any(
         run.origin.conversation_identity == f"{TRACKER}:{goal.key}"
         for run in await host.runs.all()
@@ -119,6 +119,6 @@ async def _has_request(host: Host, goal: Detail, at: datetime) -> bool:
 
 
 def _has_explained(goal: Detail) -> bool:
-    """Whether the node has explained how to free the parts, since the last yes on the goal."""
+    """Whether the node has explained how to free the parts, since the last approval on the goal."""
     tags = (one.turn for one in reversed(goal.comments) if one.by == NODE)
     return next((one for one in tags if one.startswith((GOAL_STEP, GOAL_YES))), "") == GOAL_STEP

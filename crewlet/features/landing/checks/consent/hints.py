@@ -72,7 +72,7 @@ async def hints_on(
 
 
 async def has_other_requests(host: Host, landing: Landing, item_id: str, key: str) -> bool:
-    """Whether a yes on the item could also mean another branch or another request."""
+    """Whether an approval on the item could also mean another branch or another request."""
     landings = await LandingStore(host.store).of_item(item_id)
     return any(one.id != landing.id and is_waiting(one) for one in landings) or any(
         run.origin.conversation_identity == f"{TRACKER}:{key}"

@@ -1,7 +1,7 @@
-"""Refuses a yes to merge if someone has objected since the approver was shown the request.
+"""Rejects an approval if a person has objected since the approver was shown the request.
 
-Ada sees a request, Bob comments "Wait", and Ada then approves it. Her yes merges nothing. She is
-shown Bob's comment, and the id of a new request that quotes it.
+Ada sees a request, Bob comments "Wait", and Ada then approves it. Her approval merges nothing. She
+is shown Bob's comment, and the id of a new request that quotes it.
 """
 
 from actors.admin import Refused
@@ -43,18 +43,16 @@ async def current_request(
 async def show_objections_or_refuse(
     controller: LandingController, landing: Landing, *, run_id: str, by: str, shown: str
 ) -> Landing:
-    """Raise Refused if a yes would pass over an objection that the approver was not shown.
+    """Check that the approver `by` was shown each objection, and return the updated landing.
 
-    The error quotes the objections. Otherwise, return the landing as it is now. There are two
-    cases:
+    Otherwise raise Refused. That happens in four cases:
 
-    - A yes to the request `run_id` is refused if that request has been replaced.
-    - A yes without a request is refused if someone other than its giver `by` has an objection that
-      was never shown. The error counts as showing it, so the same yes succeeds the second time.
-
-    A yes is also refused if an objection is too long to quote, unless `shown` is the digest of a
-    review that has shown all objections whole. If the node no longer has an objection's whole text,
-    only its writer can say yes.
+    - The approval answers the request `run_id`, and a newer request has replaced that.
+    - It answers no request, and another person's objection was never shown. The error quotes it, so
+      the same approval succeeds the second time.
+    - An objection is too long to quote, and `shown` is not the digest from `crewlet review`, which
+      shows all objections whole.
+    - The node no longer has the whole text of another person's objection.
     """
     giver = person_named(controller.host.company(), by)
     # `apply` gives an input to the branch's state machine, and returns the new state.

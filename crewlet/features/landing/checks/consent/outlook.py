@@ -25,11 +25,11 @@ async def consent_on(host: Host, item: Detail) -> Consent:
 
 
 def landing_for(host: Host, item: TracedItem, landings: Sequence[Landing]) -> Landing:
-    """Return the assignee's open landing for the item, or a blank stand-in.
+    """Return the assignee's open landing for the item, or an empty one in its place.
 
-    The stand-in needs a seat, because `automerge` counts only if its giver may approve that seat's
-    work. It takes the first seat that merges: the assignee, else the assignee of one of the item's
-    parts, else any. It has none if the assignee works alone on a branch that is never merged.
+    The empty landing needs a seat, because `automerge` counts only if its giver may approve that
+    seat's work. It gets the first of these that merges: the assignee, the assignee of one of the
+    item's parts, or any other seat. The last choice is skipped if the assignee has a repository.
     """
     specs = host.company().workspaces
     merging = [seat for seat, spec in specs.items() if spec.merges]

@@ -31,7 +31,8 @@ async def reviews(host: Host, target: str, caller: Caller) -> list[Review]:
 
     - An empty `target` selects all branches whose request to merge waits for a person.
     - A request's id (`approval-...`) selects that request's branch, if the request still waits.
-    - An item's key (`ENG-7`) selects the item's branches that wait, or that a yes would merge.
+    - An item's key (`ENG-7`) selects the item's branches that wait, or that an approval would
+      merge.
 
     Raises LogRefusal and StoreUnavailable.
     """

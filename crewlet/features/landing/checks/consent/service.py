@@ -1,4 +1,4 @@
-"""Stores the acts of people that bear on a merge: a note to a turn, a stop, a no, `automerge`.
+"""Stores the acts of people that bear on a merge: a note to a turn, a stop, a refusal, `automerge`.
 
 Commands elsewhere in the node call `ConsentService` when a person does one of these. It finds the
 item or conversation that the act belongs to, and stores there who did what, and when. Before a
@@ -50,7 +50,7 @@ class ConsentService(Consents):
     async def before_asking(self, turn_id: str, channel_id: str) -> None:
         await self.recorder.before_asking(turn_id, channel_id)
 
-    # -- words and a no -----------------------------------------------------------------
+    # -- objections and refusals--------------------------------------------------------
 
     async def touch_turn(self, turn_id: str, operation: str, by: str, event_id: str = "") -> None:
         running = self.recorder.running.get(turn_id)
@@ -97,7 +97,7 @@ class ConsentService(Consents):
     async def refuse(
         self, handle: str, conversations: Sequence[str], by: str, at: datetime
     ) -> None:
-        """Store a person's no to a merge in each of these conversations of the seat `handle`."""
+        """Store a person's refusal of a merge in each of these conversations of `handle`."""
         name = person_named(self._host.company(), by)
         no = Act(effect="no", by=name, at=at, operation="workspace.refuse")
         for conversation in conversations:
@@ -199,10 +199,10 @@ class ConsentService(Consents):
 
 
 def _needs_record(run: Run, verdict: Verdict) -> bool:
-    """Whether this answer to a question or a call is words that no message will record.
+    """Whether this answer to an agent's request must be stored here as a possible objection.
 
-    Each answer to a question is words, and so is a reason for refusing a call. In a chat, a text
-    comes to the seat with the run's end, and is recorded like any other message there.
+    Each answer to a question may object, and so may a reason for refusing a tool call. In a chat,
+    an answer with a text reaches the seat as a message. It is recorded then, and not here.
     """
     assert run.request is not None
     if run.request.tool == PLAN:  # the tracker records each answer to a plan

@@ -12,7 +12,7 @@ async def restore(
     """Give the item `key` back to the seat that did the work, and make `commit` mergeable again.
 
     The seat must have the item, or the node would withdraw the work again. It is also the seat that
-    mends the work if the check fails on the current base. Raises Stale if the item is closed or
+    fixes the work if the check fails on the current base. Raises Stale if the item is closed or
     gone, and the errors of `LandingController`.
     """
     if not await items_of(controller.host, landing).take_back(key):

@@ -1,7 +1,8 @@
 """The verbs behind `crewlet automerge KEY` and `crewlet refuse KEY`, and two that read them.
 
-`automerge` is a yes in advance: the item's work merges when it passes its check. A refusal holds
-the work until a later yes. Both can be given before there is any work, and cover the item's parts.
+`automerge` is an approval in advance: the item's work merges when it passes its check. A refusal
+holds the work until a later approval. Both can be given before there is any work, and cover the
+item's parts.
 """
 
 from typing import TYPE_CHECKING, Final, Literal

@@ -1,7 +1,7 @@
 """Keeps each open request to merge up to date with what people do around its work.
 
 A new comment on the item's goal must appear in the request, and a new `automerge` may end the
-request. Finding those means reading all items and conversations that it
+request. To find those, the node reads the work's lineage: all items and conversations that it
 descends from. That takes many calls to the store, so a cheap fingerprint is compared first.
 """
 
@@ -55,9 +55,9 @@ class LineageWatch:
     async def refresh_request(self, landing: Landing, merge: str, *, is_full: bool) -> None:
         """Read the branch's lineage if it may have changed, and update the branch's request.
 
-        `merge` is the seat's `workspace.merge`. With
-        `is_full`, the lineage is read even if the fingerprint is unchanged. That does not show a
-        message that still waits in a mailbox, or an act that another node has recorded.
+        `merge` is the seat's `workspace.merge`. With `is_full`, the lineage is read even if the
+        fingerprint is unchanged. That is needed now and then, because the fingerprint misses
+        messages that wait in a mailbox, and acts that another node has recorded.
 
         Raises the errors of `LandingController` and `read_consent`.
         """
@@ -74,7 +74,7 @@ class LineageWatch:
         fingerprint = await self._fingerprint(landing, item_ids)
         async with self._controller.locked(landing) as apply:
             if self._controller.landings.get(landing.id) != landing:
-                return  # the branch has changed meanwhile; the next look has its new state
+                return  # the branch has changed meanwhile; the next call has its new state
             consent = await read_consent(self._host, landing, exact=False)
             if landing.state == "waiting" and self._has_new_refusal(landing, consent):
                 return

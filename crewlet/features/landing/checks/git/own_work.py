@@ -33,7 +33,8 @@ class OwnWork(Struct, frozen=True):
 
     - `verdict` is set if there is nothing to check, as after a conflict.
     - `finding` says why a person must approve this commit.
-    - `why_needs_person` says so too, but must be stored, because no later check can see its cause.
+    - `why_needs_person` is such a reason that must be stored, because no later check can see its
+      cause.
     """
 
     tips: Tips

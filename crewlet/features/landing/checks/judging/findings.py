@@ -1,6 +1,6 @@
-"""Finds out why a person should look at work that has passed its check.
+"""Looks for findings: signs that a passed check proves too little, so that a person must decide.
 
-There is no such doubt, and the work may merge by itself, if it:
+There is no finding, and the work may merge by itself, if it:
 
 - passes the tests as the base has them, and not only its own version of them;
 - neither turns tests off nor shortens them;
@@ -55,7 +55,7 @@ class Candidate(Struct, frozen=True):
 
 
 async def with_findings(passed: CheckResult, runner: CheckRunner, work: Candidate) -> CheckResult:
-    """Return the finding `passed`, with its `findings` filled in if the work has one.
+    """Return the result `passed`, with a sentence on any findings in its `doubt`.
 
     This may run the check again. Raises as the methods of `CheckRunner` do.
     """

@@ -25,7 +25,7 @@ class Judge:
     """Checks a branch. Methods raise as those of `CheckRunner`.
 
     `on_ran` is called with each run of the check on the branch. With `is_approved`, a person has
-    said yes, so no reason to ask one is looked for. `start` is the base's commit at which the work
+    approved, so no reason to ask one is looked for. `start` is the base's commit at which the work
     began. `undone` are merges that the work must not bring back unseen.
     """
 

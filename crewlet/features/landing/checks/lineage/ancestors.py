@@ -4,8 +4,8 @@ A person's objection in any of these ancestors holds the merge. From an item the
 goals, and to wherever a turn ran that filed or changed it. From a colleague's question it goes to
 where that was asked.
 
-Each ancestor also says up to when people were still ordering the work. Only what they wrote later
-can be an objection.
+Each ancestor also has the moment at which an agent was given the work. What people wrote before
+that describes the work. Only what they wrote later can be an objection.
 
 An `Origin` points to an ancestor. The walk begins at the branch's own items and conversations.
 """
@@ -48,8 +48,8 @@ _NEAREST_FIRST: Final[tuple[Relation, ...]] = ("own", "goal", "origin")
 class AncestorItem(Struct, frozen=True):
     """An item in the lineage.
 
-    `task_end` is a position in the tracker's log. The item's changes up to there are the order for
-    the work, and only later ones can be objections.
+    `task_end` is a position in the tracker's log. The item's changes up to there describe the work,
+    and only later ones can be objections.
     """
 
     item: TracedItem
@@ -76,9 +76,9 @@ class AncestorItem(Struct, frozen=True):
 class AncestorConversation(Struct, frozen=True):
     """A seat's conversation in the lineage, or a task that has no conversation.
 
-    Messages up to `since` are the order for the work, and only later ones can be objections.
-    `messages` has the id of each named task whose turn filed or asked for the work, and when it
-    did. If such a task was cancelled, a person decides.
+    Messages up to `since` describe the work, and only later ones can be objections. `messages` has
+    the id of each named task whose turn filed or asked for the work, and when it did. If such a
+    task was cancelled, a person decides.
     """
 
     seat: str
@@ -139,10 +139,10 @@ class Ancestors:
     async def _link(
         self, name: str, origin: Origin, visited: set[str], position: int = 0, *, is_filing: bool
     ) -> None:
-        """Walk on from the ancestor `name` to that of a turn which has had a hand in it.
+        """Walk on from the ancestor `name` to where a turn ran that has filed or changed it.
 
-        A yes flows only from a conversation to what was filed or asked for there. One on an item
-        covers its parts, and not what its turns file beside it.
+        `automerge` in a conversation covers what was filed or asked for there. `automerge` on an
+        item covers its parts, but not other items that its turns file.
         """
         is_item = origin.conversation.startswith(f"{TRACKER}:")
         to = await self._follow(origin, "origin", visited, position)
@@ -224,14 +224,14 @@ class Ancestors:
             self.gaps.append(f"the conversation in which {item.filing.by} has filed {item.key}")
 
     def end_of_task(self, item: TracedItem, descendant: int = 0) -> int:
-        """Return the position in the tracker's log up to which the item's changes are the order.
+        """Return the position in the tracker's log up to which changes describe the work.
 
         That is where the item was first assigned to an agent. Any assignee who is not a person
         counts, because a seat that has left the company may have been an agent. If the item never
         was, the result is 0: perhaps no agent has read its comments, so each may be an objection.
 
         `descendant` is the position at which the work below this item was filed, or 0. If that is
-        earlier, the order ends there.
+        earlier, it is returned instead.
         """
         company = self._host.company()
         given = (one for one in item.assignments if one.new and not is_person(company, one.new))

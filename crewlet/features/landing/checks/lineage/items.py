@@ -49,9 +49,9 @@ def is_by_person(change: eligibility.Act, company: Company) -> bool:
 
 
 def changes_on(ancestor: AncestorItem, company: Company) -> Iterator[Act]:
-    """Yield people's changes of the item that are not harmless, and agents' brakes.
+    """Yield people's changes of the item that are not harmless, and each agent's `hold`.
 
-    Each comment is words for now.
+    Each comment is yielded as a possible objection. threads.py then works out its real effect.
     """
     for change in ancestor.item.changes:
         act = change.act
@@ -112,9 +112,9 @@ def drops_on(ancestor: AncestorItem, company: Company) -> Iterator[Act]:
 
 
 def undos_around(ancestor: AncestorItem, known: Collection[str], company: Company) -> Iterator[Act]:
-    """Yield, as words on the item, the undos of its parts and of the work that it has waited for.
+    """Yield an objection for each undo of one of the item's parts or blockers.
 
-    The items with the ids `known` are in the lineage themselves, where an undo is a no.
+    The items with the ids `known` are in the lineage themselves, where an undo is a refusal.
     """
     item = ancestor.item
     undos = [(x.undo, f"on {x.key}, a part of {item.key}") for x in item.parts if x.id not in known]
@@ -204,9 +204,9 @@ def _assigned_agent(blocker: Blocking, company: Company) -> str:
 def open_blockers(
     ancestors: Sequence[AncestorItem], company: Company
 ) -> Iterator[tuple[Blocker, Act]]:
-    """Yield each blocker of people that is open and linked, with the act that raised it.
+    """Yield each open blocker that a person has set, with the act that set it.
 
-    That act ends an earlier yes, whose giver could not know of the blocker.
+    That act voids an earlier approval, whose giver could not know of the blocker.
     """
     for ancestor, one in _blockings(ancestors):
         if one.closing is None and one.unlinking is None and _is_set_by_person(one, company):
@@ -225,8 +225,8 @@ def lifted_blockers(
 ) -> Iterator[str]:
     """Yield a sentence for each blocker that an agent got rid of without the right.
 
-    `approved_at` is the time of the last yes to the work. That yes accepts what agents did before
-    it.
+    `approved_at` is the time of the work's last approval. That approval accepts what agents did
+    before it.
     """
     for ancestor, blocker in _blockings(ancestors):
         is_set_by_person = _is_set_by_person(blocker, company)

@@ -1,7 +1,7 @@
 """Finds the items on which the node may have quoted a conversation.
 
-What a person writes in a chat holds the work that has come from it. So the node quotes those words
-in the requests to merge that work, and gives them to the agent as an instruction. An erasure cannot
+What a person writes in a chat holds the work that has come from it. So the node quotes that message
+in the requests to merge that work, and gives it to the agent as an instruction. An erasure cannot
 remove those quotations, so its result lists the items.
 """
 

@@ -39,10 +39,13 @@ MAX_MESSAGES_READ: Final = 1000
 
 
 class ReadCache:
-    """Make a new one for each decision. Methods raise LogRefusal, Rejected and StoreUnavailable.
+    """Caches each read, so make a new one for each decision about a merge.
+
+    Methods raise LogRefusal, Rejected and StoreUnavailable.
 
     With `exact`, a read of the tracker sees every confirmed write. Without, it is cheaper, but sees
-    only the writes that this node knows of. `mentions` has those of each item that was read.
+    only the writes that this node knows of. `mentions` has, for each item that was read, the texts
+    elsewhere that name its key.
     """
 
     def __init__(self, host: Host, *, exact: bool, forge: ForgeThreads | None = None) -> None:

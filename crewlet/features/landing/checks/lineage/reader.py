@@ -68,8 +68,10 @@ _WITHOUT_TEXT: Final = {
 }
 
 _SEEN_BY_AGENT: Final = ("", "run.answer", "workspace.refuse", "workspace.automerge")
-"""The operations whose acts count as a part of the work's own thread. A note or a stop does not:
-no thread shows it, and the agent may never have seen it."""
+"""The operations whose acts count as made on the work's own item or conversation.
+
+A note to a turn or a stop does not count. No thread shows it, and the agent may never have seen it.
+"""
 
 
 async def read_consent(host: Host, landing: Landing, *, exact: bool) -> Consent:
@@ -80,7 +82,7 @@ async def read_consent(host: Host, landing: Landing, *, exact: bool) -> Consent:
 async def consent_from(
     reads: ReadCache, landing: Landing, *, most: int = MAX_QUOTED_ACTS
 ) -> Consent:
-    """Like `read_consent`. The instructions and `most` objections get their texts, if still there.
+    """Like `read_consent`. It loads the texts of the instructions and of `most` objections.
 
     If the agent has yet to be told an instruction whose text is lost, a person must decide.
     """
@@ -169,7 +171,8 @@ class LineageReader:
     async def read(self) -> Lineage:
         landing, ancestors = self._landing, self._ancestors
         roots = await ancestors.walk(roots_of(landing))
-        # The landing alone has the yeses by command. Its other acts are recorded elsewhere too.
+        # Only the landing has the approvals that were given by a command. Its other acts are
+        # recorded elsewhere too.
         acts = [
             one for one in landing.acts if one.effect == "yes" and not (one.is_own or one.review)
         ]
@@ -221,7 +224,7 @@ class LineageReader:
             replace(one, is_part_of_task=bool(one.field) and ancestor.is_part_of_task(one))
             for one in acts
         ]
-        acts += items.drops_on(ancestor, self._company)  # however early, it orders no work
+        acts += items.drops_on(ancestor, self._company)  # these count however early they came
         copies = {one.position: one for one in posts if one.position and one.thread}
         for recorded in (await self._act_log(ON_ITEMS, key_of(item.id), where)).as_acts():
             if recorded.effect == "automerge" and not await self._has_right(recorded):
@@ -245,7 +248,7 @@ class LineageReader:
                 replace(one, is_plan_feedback=items.is_plan_feedback(one, ancestor)) for one in acts
             ]
         acts += items.undos_around(ancestor, known, self._company)
-        # Only under `auto` does an approver's yes on a goal end the words there.
+        # An approval on a goal ends the objections there only under `auto`.
         takes_goal_approval = (
             ancestor.relation == "goal" and merge_mode_of(self._reads.host, self._landing) == "auto"
         )
@@ -284,7 +287,7 @@ class LineageReader:
                 act,
                 effect="words",
                 where=f"on {part.key}, a part of {goal.item.key}",
-                is_from_elsewhere=False,  # a yes on the goal ends it
+                is_from_elsewhere=False,  # an approval on the goal ends it
             )
             for part in parts
             for act in (*items.closing_of(part, self._company), *await self._refusals(part))
@@ -292,7 +295,7 @@ class LineageReader:
         ]
 
     async def _refusals(self, part: Part) -> list[Act]:
-        """Return the noes to a part that no `automerge`, merge or person has ended."""
+        """Return the refusals to a part that no `automerge`, merge or person has ended."""
         recorded = (await self._act_log(ON_ITEMS, key_of(part.id), f"on {part.key}")).acts
         acts = [*recorded, *await self._mentions_of(part.id, part.key, with_own=True)]
         ends = [one for one in recorded if one.effect == "automerge"]
@@ -344,8 +347,8 @@ class LineageReader:
         """Whether an act in a conversation bears on the work.
 
         An objection must be later than the message that ordered the work, or have come while that
-        was delayed. `automerge` may come with that message. A yes in a chat never counts here,
-        because it answers only one request.
+        was delayed. `automerge` may come with that message. An approval in a chat never counts
+        here, because it answers only one request.
         """
         if recorded.effect == "automerge":
             return recorded.at >= ancestor.since and await self._has_right(recorded)

@@ -1,4 +1,4 @@
-"""Decides who may set `automerge`, a yes in advance, and whether it counts for a seat's work.
+"""Decides who may set `automerge`, an approval in advance, and whether it counts for a seat's work.
 
 `signer_of` records who sets it. `may_approve` checks that person's rights again at each merge, so
 the `automerge` of someone who has since left or lost their role merges nothing.

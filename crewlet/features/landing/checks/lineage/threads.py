@@ -35,7 +35,7 @@ async def posts_on(
 ) -> tuple[list[Act], CommentContext]:
     """Return the acts in the item's history and on its forge, and the facts that judged them.
 
-    Only on the branch's own item can a comment be a yes to that branch.
+    Only on the branch's own item can a comment approve that branch.
     """
     company, item = reads.host.company(), ancestor.item
     acts, login = [*items.changes_on(ancestor, company)], ""
@@ -60,7 +60,7 @@ async def posts_on(
     answers = {one.act.position for one in item.changes if one.is_answer}
 
     def with_effect(act: Act) -> Act:
-        if act.field != "comment":  # an approving review is a yes only to its own pull request
+        if act.field != "comment":  # a review approves only its own pull request
             return act if is_own or act.effect != "yes" else replace(act, effect="courtesy")
         act, is_asked = replace(act, parsed=read[act.position]), act.position in answers
         if is_own:
@@ -82,7 +82,7 @@ async def _requests(host: Host, landing: Landing, key: str) -> list[AskedRequest
     """Return the requests that a command on this item could be meant for.
 
     A request that has ended is included if a comment answered it that the landing has not handled.
-    That comment must not be taken for a yes to the merge.
+    That comment must not be taken for an approval of the merge.
     """
     handled_ids = {one.event_id for one in landing.handled_comments}
     found = []

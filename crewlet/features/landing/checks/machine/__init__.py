@@ -4,14 +4,15 @@
 the new landing, with the effects that the caller must carry out. reason.py has the one rule that
 allows a merge. Read those four first.
 
-Four stored fields give their names to much of the code:
+A branch usually goes through these steps:
 
-- `claim`: the agent's *claim* that its last commit is finished.
-- `words`: *words* are people's possible objections, which is any act but a yes or a harmless one.
-- `doubt`: a *doubt* is a reason why only a person may merge the work.
-- `obstacle`: the *obstacle* is the text in a check's result that says why it was not merged.
+1. The agent pushes a commit, and calls it finished. That is its *claim*.
+2. The node runs the check on that commit.
+3. With `workspace.merge: ask`, a person must approve the commit. With `auto`, the node asks only if
+   a person may have objected, or if the change looks risky.
+4. The node merges it, directly or through a pull request.
 
-`auto` and `ask` are values of `workspace.merge`. `automerge` is a person's yes in advance.
+A person can also approve an item's work in advance, with `automerge`.
 
 This package imports no other module of `checks`.
 """

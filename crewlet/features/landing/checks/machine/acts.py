@@ -1,10 +1,12 @@
-"""`Act`, the one type for all that people do about work, and the one order of acts. No I/O.
+"""`Act` is one thing that a person did about an agent's work. `is_later` orders two. No I/O.
 
-There are two records of that order:
+An act may be a comment, a review, a chat message or a command. The order matters, because an
+objection that comes after an approval voids that approval. Neither of two sources gives the whole
+order:
 
-- The tracker's positions are exact. But a post on a forge gets one only when the node copies it, a
-  minute or a night later, and a chat message gets none.
-- Times cover all acts. But a forge gives whole seconds, by its own clock.
+- Positions in the tracker's log are exact. But a chat message has none, and a comment on GitHub or
+  Gitea (the forge) gets one only when the node copies it, perhaps hours later.
+- Every act has a time. But a forge gives only whole seconds, by its own clock.
 """
 
 from collections import Counter
@@ -23,17 +25,17 @@ CLOCK_ERROR: Final = timedelta(seconds=3)
 """How far a forge's time may be off: it comes in whole seconds, over a network."""
 
 type Effect = Literal[
-    "words",  # any act that is not known to be harmless
+    "words",  # a possible objection: any act that is not known to be harmless
     "no",
     "off",  # `automerge --off`
     "brake",  # an agent's `hold` on an item
-    "stop",  # ends an earlier yes, and objects to no later one, as the closing of a pull request
-    "yes",  # to one commit
-    "goal_yes",  # an approver's yes to the parts of a goal
-    "plan_yes",  # an approver's yes to a plan that has the item
+    "stop",  # voids only an earlier approval, as the closing of a pull request does
+    "yes",  # approves one commit
+    "goal_yes",  # approves the parts of a goal
+    "plan_yes",  # accepts a plan that has the item
     "automerge",
     "lapsed",  # an `automerge` whose item was closed
-    "answer",  # a yes to another request, such as one for a tool call
+    "answer",  # approves another request, such as one for a tool call
     "courtesy",
 ]
 
@@ -46,10 +48,10 @@ HARMLESS_EFFECTS: Final[tuple[Effect, ...]] = (
     "answer",
     "courtesy",
 )
-"""The effects that end no yes. Any other does, so a new one cannot let work through."""
+"""The effects that void no approval. All others do, so a newly added effect fails safe."""
 
 type CommentEffect = Literal["yes", "no", "courtesy", "words", "answer"]
-"""What the node does with a comment. An `answer` goes to another request, `words` to the agent."""
+"""How a comment is handled. An `answer` goes to another request, and `words` go to the agent."""
 
 
 class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -59,7 +61,7 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     by: str
     at: datetime
     text: str = ""
-    """It is empty if it is not known. The event `event_id` may have it."""
+    """What the person wrote. If it is empty, the event `event_id` may have the text."""
     is_cut: bool = False
     """`text` is not all that the person wrote, so no request counts as showing it."""
     text_key: str = ""
@@ -88,45 +90,45 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     sent_at: datetime | None = None
     """When a delayed task was sent. Its `at` is when it was due."""
     overtaken_due_at: datetime | None = msgspec.field(default=None, name="overtook")
-    """When the last delayed task was due that was sent before this act."""
+    """Set if the act came while a task was delayed: the time at which that task was due."""
 
     # Of `automerge`
     giver: Giver | None = None
     is_comment: bool = False
-    """It was the last line of the comment at `position`."""
+    """`automerge` was given as the last line of the comment at `position`."""
     lapsed_at: datetime | None = None
     """When its item was closed."""
 
-    # Of a yes or an approving review
+    # Of an approval or an approving review
     commit: str = ""
     shown_act_ids: tuple[str, ...] | None = msgspec.field(default=None, name="shown")
     """The ids of the acts that its giver was shown. None stands for all earlier acts."""
     overridden_hold: str = msgspec.field(default="", name="despite")
-    """The code of the hold that the giver saw, and has overridden."""
+    """The code of a hold that the approver was shown, and approved in spite of."""
     ci_waiver: str = msgspec.field(default="", name="waives")
-    """The problems with CI that the request named."""
+    """The problems with CI that the approver was shown, and approved in spite of."""
 
-    # How it bears on one branch. The reader sets these.
+    # How the act relates to one branch. lineage/reader.py sets these.
     ancestor: str = ""
     """The name of its item or conversation."""
     where: str = ""
     """A phrase for people, such as "on its goal ENG-1"."""
     goal: str = ""
-    """The key of the goal on which an approver's yes would end it, if any."""
+    """The key of the goal on which an approval would end it, if any."""
     is_own: bool = False
     """It stands where the work is discussed: on its own item, pull request or conversation."""
     is_from_elsewhere: bool = msgspec.field(default=False, name="is_apart")
     """It was written elsewhere than on its item, as in a message that names the item."""
     is_part_of_task: bool = msgspec.field(default=False, name="is_task")
-    """It came before an agent had the item."""
+    """It came before an agent had the item, so it describes the work and objects to nothing."""
     is_plan_feedback: bool = msgspec.field(default=False, name="is_of_plan")
-    """It has changed or sent back a plan that waited for its yes."""
+    """It has changed or sent back a plan that waited for its approval."""
     is_unread: bool = False
     """It still waits in the mailbox of the seat that does the work."""
 
     @property
     def id(self) -> str:
-        """It is the same in each read, and for a message in a mailbox and its stored act."""
+        """An id that stays the same across reads, also once a waiting message is stored."""
         if self.field:
             return f"{self.position}.{self.field}"
         facts = (self.effect, self.by, self.at.timestamp(), self.event_id, self.review)
@@ -139,18 +141,18 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_approving_review(self) -> bool:
-        """Whether it is an approving review, also one that is no yes."""
+        """Whether it is an approving review on the forge, even one that cannot allow the merge."""
         is_review = self.review is not None and not self.field
         return is_review and (self.effect == "yes" or bool(self.commit))
 
     @property
     def is_objection(self) -> bool:
-        """Whether it makes the node ask before a merge, until a yes has ended it."""
+        """Whether it makes the node ask before a merge, until an approval has ended it."""
         return self.effect not in (*HARMLESS_EFFECTS, "stop")
 
 
 def is_later(one: Act, other: Act) -> bool:
-    """Whether `one` came after `other`. In doubt, it did.
+    """Whether `one` came after `other`. If the order is unclear, the answer is True.
 
     Two things that came in one act, such as a comment with `automerge`, are not later than each
     other.
@@ -175,9 +177,10 @@ def is_later(one: Act, other: Act) -> bool:
 
 
 def could_commenter_see(one: Act, comment: Act) -> bool:
-    """Whether the writer of a comment on an item had that item's act before them, whole.
+    """Whether the author of `comment` could read all of `one`, an act on the same item.
 
-    The forge has the whole text of a post that the tracker has cut or lacks.
+    The tracker may have only a part of a post from the forge. A person who comments on the forge
+    can still read all of it there.
     """
     is_whole = not one.is_cut or bool(one.thread and comment.thread)
     return one.by == comment.by or (is_whole and not one.is_from_elsewhere)
@@ -193,10 +196,10 @@ def sorted_by_time(acts: Sequence[Act]) -> tuple[Act, ...]:
 
 
 def latest_per_author(acts: Sequence[Act], most: int) -> tuple[Act, ...]:
-    """Return `most` of the acts, in their order.
+    """Choose at most `most` of the acts, and return them in their order.
 
-    It takes the latest of each source, then the one before it, and so on. So a flood from one
-    person hides no other's.
+    It takes the latest act of each author in each location, then the one before that, and so on.
+    Otherwise one person's many comments would hide the single comment of another.
     """
     counts = Counter[str]()
     ranks = {}
@@ -207,9 +210,9 @@ def latest_per_author(acts: Sequence[Act], most: int) -> tuple[Act, ...]:
 
 
 def digest_of_acts(acts: Sequence[Act]) -> str:
-    """Return a digest of the acts' ids, with which a yes says that its giver has read them all.
+    """Return a digest of the acts' ids, leaving out those whose text is incomplete.
 
-    An act without its whole text is left out.
+    An approver sends this digest back to show that they have read these acts.
     """
     return digest_of(" ".join(sorted(one.id for one in acts if not one.is_cut)).encode())[:16]
 

@@ -2,8 +2,7 @@
 
 That may be a comment, a command, an approving review, or the dismissal of a review. It depends on
 what the forge (GitHub or Gitea) demands, and on who has objected. The reply to a comment (hint.py)
-and the status comment (forge/status_text.py) only put this answer into words, so they never
-disagree.
+and the status comment (forge/status_text.py) both use this result, so they never disagree.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -19,7 +18,7 @@ from crewlet.features.landing.checks.machine.pull import Objections
 class Audience(Struct, frozen=True):
     """Who reads the advice, and where.
 
-    - `approvers` are those whose comment there can be a yes.
+    - `approvers` are those whose comment there can approve the work.
     - `logins` maps people's handles to their names on the forge.
     - `has_other_requests`: the item has another request or waiting branch, so an approving comment
       must say which request it means.
@@ -37,16 +36,16 @@ class Audience(Struct, frozen=True):
 
 
 class RequiredSteps(Struct, frozen=True, kw_only=True):
-    """What a person must do: what the forge demands, and whether a yes is missing."""
+    """The steps that people must still take before the work is merged."""
 
     needs_dismissal: bool = False
-    """A disabled person has requested changes."""
+    """A person who is now disabled has requested changes, so their review must be dismissed."""
     reviewers: tuple[str, ...] = ()
     """These people have requested changes, so each must approve."""
     needs_review: bool = False
-    """The protection demands any writer's approving review."""
+    """The branch protection demands an approving review by a person who may push."""
     needs_approver: bool = False
-    """No review would be the yes, so an approver must write `comment` or run `command`."""
+    """A review is not enough, so an approver must write `comment` or run `command`."""
     comment: str = ""
     command: str = ""
 

@@ -1,7 +1,10 @@
-"""Decides whether an approving review on a pull request counts as the yes to merge. No I/O.
+"""Decides whether an approving review on a pull request allows the merge. No I/O.
 
-It counts if it is of the current change, has no text, and no objection stands against it. Each
-review counts only once. Otherwise an old approval would merge work that a person has stopped since.
+It does if it is of the current change, has no text, and no objection stands against it. The review
+then becomes the `approval` of the branch's stored state, the `Landing`.
+
+Each review counts only once. Otherwise an old review would merge work that a person has stopped
+since.
 """
 
 from collections.abc import Iterable
@@ -30,18 +33,18 @@ MAX_USED_REVIEWS: Final = 100
 def with_review_approval(
     landing: Landing, snapshot: PullSnapshot, commits: tuple[str, ...]
 ) -> Landing:
-    """Return the landing with the yes that the pull request's reviews give it now, if any.
+    """Set or clear the landing's `approval` from the pull request's reviews in `snapshot`.
 
-    `commits`
-    are the head and the earlier heads with the same change; a review of any of them counts. An
-    earlier yes by review ends if that review is gone, or an objection still counts against it.
+    `commits` are the head, and the earlier heads with the same change. A review of any of them
+    counts. An approval that came from a review is cleared if that review is gone, or if an
+    objection stands against it.
     """
     pull = landing.pull
     assert pull is not None
     current = (one for one in snapshot.reviews if one.approves and not one.is_by_agent)
     approvals = {one.id: one for one in _without_text(current, snapshot)}
-    # An approval that was dismissed before it counted is marked as used too. Otherwise
-    # hint.py would expect it to become the yes.
+    # A review that was dismissed before it counted is marked as used too. Otherwise hint.py would
+    # wait for it to take effect.
     ended = (one.id for one in snapshot.past_approvals if one.id not in pull.used_reviews)
     used = (*ended, *pull.used_reviews)[-MAX_USED_REVIEWS:]
     landing = replace(landing, pull=replace(pull, used_reviews=used))
@@ -61,7 +64,7 @@ def with_review_approval(
     )
     if landing.approved_by:
         return landing
-    # Only a review after this time counts. A yes that is still here is for an earlier commit.
+    # Only a review after this time counts. An approval that is still here is for an earlier commit.
     outdated_at = landing.approval.at if landing.approval else landing.refused_at
     # Try each, the oldest first: one person's approval may count where a later one does not.
     for review in sorted(unused, key=lambda one: (one.at, one.id)):
@@ -76,15 +79,16 @@ def with_review_approval(
 
 
 def _without_text(reviews: Iterable[Review], snapshot: PullSnapshot) -> list[Review]:
-    """Leave out the approvals with a text, which may be a condition."""
+    """Leave out the reviews that have a text, because it may state a condition."""
     with_text = {one.review for one in snapshot.consent.acts if one.is_objection}
     return [one for one in reviews if one.id not in with_text]
 
 
 def _submit_if_approved(landing: Landing) -> Landing:
-    """If the landing has a yes, hand the work to its pull request.
+    """If the landing has an approval, hand the work to its pull request.
 
-    The yes makes up for a missing claim, the verdict of the seat's `reviewer`, or an earlier no.
+    An approved branch goes on even if the agent has not called it finished, the seat's `reviewer`
+    has not answered, or a person refused it earlier.
     """
     if landing.approval is None or not landing.approved_by:
         return landing
@@ -97,9 +101,9 @@ def _submit_if_approved(landing: Landing) -> Landing:
 def _with_objections(
     landing: Landing, approvals: Iterable[Review], snapshot: PullSnapshot
 ) -> Landing:
-    """Require a person's yes if anyone has commented after an approval.
+    """Make `merge: auto` ask a person if a comment has followed one of these approving reviews.
 
-    That holds also if a new commit or a dismissal has ended the approval since.
+    That applies even if a new commit or a dismissal has ended the review since.
     """
     for review in (
         () if landing.approval or landing.why_needs_person or landing.why_auto_asks else approvals

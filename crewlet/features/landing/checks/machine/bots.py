@@ -1,7 +1,7 @@
 """Decides what the review of an installed bot does to a pull request's work. No I/O.
 
-The review goes back to the agent, a limited number of times. It never counts as a yes. A bot is an
-outsider, so if the agent changes the code after reading it, a person must approve the merge.
+The review goes back to the agent, a limited number of times. It never approves the merge. A bot is
+an outsider, so if the agent changes the code after reading it, a person must approve the merge.
 """
 
 from typing import Final
@@ -74,10 +74,10 @@ def send_reviews_to_agent(landing: Landing, snapshot: PullSnapshot) -> Landing |
 
 
 def after_answer(landing: Landing) -> Landing:
-    """Require a person's yes if the agent has changed the work since a bot's review.
+    """Require a person's approval if the agent has changed the work since a bot's review.
 
-    `sent.commit` is the head at that review. It is cleared only when the turn that read the review
-    has answered, because another turn may answer first.
+    `sent_bot_reviews.commit` was the head when the review was sent to the agent. It is cleared only
+    when the turn that read the review has answered, because another turn may answer first.
     """
     pull = landing.pull
     if pull is None or not pull.sent_bot_reviews.commit:

@@ -1,7 +1,7 @@
-"""Describes the CI problems that an agent cannot mend, and which ones a person has waived.
+"""Describes the CI problems that an agent cannot fix, and which ones a person has waived.
 
 CI may be silent, too slow, cancelled, or red on the base too. The node then asks a person whether
-to merge without it. The stored waiver names the jobs, so it does not cover a
+to merge without it. Their approval is stored as a waiver. It names the jobs, so it does not cover a
 job that goes wrong later. No I/O.
 """
 
@@ -37,7 +37,7 @@ def job_names(jobs: Iterable[Job], state: JobState) -> list[str]:
 
 
 def problems_of(jobs: Sequence[Job], base: str) -> Iterator[CiProblem]:
-    """Yield a trouble for each kind of job that has not passed.
+    """Yield a problem for each kind of job that has not passed.
 
     Call it only if CI is overdue, or its red jobs fail on `base` too: the texts say so.
     """
@@ -63,13 +63,13 @@ def problems_of(jobs: Sequence[Job], base: str) -> Iterator[CiProblem]:
 def waiver_of(problems: Iterable[CiProblem]) -> str:
     """Return the waiver to store: a line such as "slow build" for each job.
 
-    A trouble without jobs, or with more than MAX_WAIVED_JOBS, gets one line with only its kind.
+    A problem without jobs, or with more than MAX_WAIVED_JOBS, gets one line with only its kind.
     """
     return "\n".join(line for one in problems for line in _lines(one))
 
 
 def waiver_covers(waiver: str, problems: Iterable[CiProblem]) -> bool:
-    """Whether the stored waiver names each of these troubles."""
+    """Whether the stored waiver names each of these problems."""
     waived = set(waiver.split("\n"))
     return all(one.kind in waived or waived.issuperset(_lines(one)) for one in problems)
 

@@ -1,9 +1,12 @@
-"""Decides what a comment on waiting work is: a yes, a no, mere courtesy, or words. No I/O.
+"""Decides what a comment means for work that waits for its merge. No I/O.
 
-An item, its issue and its pull request count as one thread. Only an approver's command, such as
-`crewlet approve`, is a yes or a no, and a yes only for a commit that they could see. Courtesy, such
-as "Thanks!", does nothing. All else is a possible objection (`words`), which ends an earlier yes.
-No comment's meaning depends on another.
+- An approver's `crewlet approve` approves the work, but only a commit that they could see.
+- An approver's `crewlet refuse` refuses it.
+- Courtesy, such as "Thanks!", does nothing.
+- Any other comment is a possible objection (`words`), and voids an earlier approval.
+
+Comments on the item, on its issue and on its pull request count alike. No comment's meaning depends
+on another.
 """
 
 from collections.abc import Sequence
@@ -51,8 +54,7 @@ def with_effect_on_merge(
 ) -> Act:
     """Return the comment with its effect. With `is_asked`, it answers a question on the item.
 
-    A comment that the landing has already handled (`earlier_effect`) keeps the effect that it had
-    then.
+    A comment that the landing has already handled keeps the effect that it had then.
     """
     parsed = post.parsed or ParsedComment("words")
     earlier_effect = next(
@@ -113,6 +115,6 @@ def _was_waiting(landing: Landing, post: Act) -> bool:
 
 
 def was_shown(landing: Landing, at: datetime) -> bool:
-    """Whether the landing's commit had been offered, or was on its pull request, in that second."""
+    """Whether people could see the commit at that time, in a request or on its pull request."""
     shown_at = landing.passed.shown_at if landing.passed else None
     return shown_at is not None and whole_seconds(shown_at) <= at

@@ -1,10 +1,14 @@
-"""Decides what the acts in a work's lineage mean for its merge. No I/O.
+"""Decides from people's acts whether work may merge without asking them again. No I/O.
 
-A no is wide: each act that is not harmless, anywhere in the lineage, makes the node ask. A yes is
-narrow: it is for the acts that its giver was shown, and `automerge` flows only down.
+The acts come from the work's lineage: its own item or chat, the goals above it, and each item or
+chat from which an agent filed it. There are three rules:
 
-Ada comments "Use tabs", and then sets `automerge`: her comment is now an instruction, and the work
-may merge. If Bob comments afterwards, the node asks again.
+- Each act that is not known to be harmless is an objection, and makes the node ask.
+- An approval covers only the objections that its giver was shown.
+- `automerge`, an approval in advance, covers its item and that item's parts, but no goal above.
+
+For example, Ada comments "Use tabs", and then sets `automerge`. Her comment is now an instruction,
+and the work may merge. If Bob comments afterwards, the node asks again.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -26,7 +30,7 @@ MAX_QUOTED_ACTS: Final = 30
 
 
 class Edge(Struct, frozen=True):
-    """Work descends from the item or conversation `to`.
+    """A link to the item or conversation `to`, from which the work descends.
 
     With `carries_automerge`, an `automerge` there covers the work. If an agent has moved an item
     below a goal or away from it, that holds only from `since` or until `until`.
@@ -38,7 +42,7 @@ class Edge(Struct, frozen=True):
     until: datetime | None = None
 
     def carries(self, at: datetime) -> bool:
-        """Whether an `automerge` of that time flows along it."""
+        """Whether an `automerge` that was set on `to` at that time covers the work."""
         is_in_time = (self.since is None or self.since < at) and not (
             self.until and self.until <= at
         )
@@ -58,15 +62,16 @@ class Blocker(Struct, frozen=True):
 
 
 class Lineage(Struct, frozen=True, kw_only=True):
-    """All that bears on one branch. An `automerge` without the right is left out.
+    """The items and conversations behind one branch, and people's `acts` in them.
+
+    An `automerge` is left out if its giver may not approve the work.
 
     - `roots` name the items and conversations whose work the branch has.
     - `links` lead from each item or conversation to those that it descends from.
     - `why_needs_person` says why a person must decide in any case, or is empty.
     - `is_cut`: a part could not be read, so objections may be missing.
-    - `waits_for_plan`: the work's own item waits for a yes to its plan.
-    - `has_unread_approval`: an approver's yes still waits in the mailbox of the seat that does the
-      work.
+    - `waits_for_plan`: the work's own item waits for the approval of its plan.
+    - `has_unread_approval`: an approval still waits in the mailbox of the seat that does the work.
     """
 
     acts: tuple[Act, ...] = ()
@@ -100,7 +105,7 @@ class Lineage(Struct, frozen=True, kw_only=True):
 class Consent(Struct, frozen=True, kw_only=True):
     """What the acts in a lineage mean for the merge.
 
-    - `acts` are all of them after the task, the oldest first.
+    - `acts` are all acts but those that only describe the work, the oldest first.
     - `objections` are the objections among them that still count.
     - `automerge` names who has set it, and `automerge_at` says when. Both are empty unless it is in
       force for all of the branch's work. Otherwise `unused_automerge` may have one that does not
@@ -126,11 +131,11 @@ class Consent(Struct, frozen=True, kw_only=True):
         return "auto" if merge == "ask" and self.automerge else merge
 
     def act_that_voids(self, approval: Act) -> Act | None:
-        """Return an act that ends this yes to a commit, or None if the yes holds."""
+        """Return an act that voids this approval of a commit, or None if the approval holds."""
         return next(iter(self.not_covered_by(approval, self.acts)), None)
 
     def not_covered_by(self, approval: Act, acts: Sequence[Act]) -> list[Act]:
-        """Return those of the acts that the yes is not for: the later ones, and the unseen ones.
+        """Return the acts that came after the approval, or that its giver was not shown.
 
         Ada writes "stop" to the lead, and Bob then approves in a comment on the item. He has seen
         the item's earlier comments, but her message only if a request had quoted it.
@@ -152,7 +157,7 @@ class Consent(Struct, frozen=True, kw_only=True):
         return [one for one in unshown if is_later(one, written) or is_unseen(one)]
 
     def _as_written(self, approval: Act) -> Act:
-        """Return the comment that is this yes, if any. Only it has the time on a forge."""
+        """Return the comment that gave the approval, if any. Only it has the forge's time."""
         comments = (one for one in self.acts if one.field and one.effect in ("yes", "answer"))
         if approval.position:
             return next((one for one in comments if one.position == approval.position), approval)
@@ -218,7 +223,7 @@ def _why_needs_person(
 
 
 def _only_describes_work(act: Act, automerges: Sequence[Act], lineage: Lineage) -> bool:
-    """Whether the act only describes the work. A no never does, nor any act after a yes for it."""
+    """Whether the act only describes the work. No refusal does, nor an act after `automerge`."""
     if not act.is_part_of_task or act.effect in ("no", "brake"):
         return False
     in_force = (one for one in automerges if one.lapsed_at is None or act.at <= one.lapsed_at)
@@ -226,7 +231,7 @@ def _only_describes_work(act: Act, automerges: Sequence[Act], lineage: Lineage) 
 
 
 def _is_answered(act: Act, goal_approval: Act) -> bool:
-    """Whether the act is an earlier one that the giver of a yes on a goal could read there."""
+    """Whether the act came before the approval on a goal, and its giver could read it there."""
     is_earlier = act.ancestor == goal_approval.ancestor and not is_later(act, goal_approval)
     return is_earlier and could_commenter_see(act, goal_approval)
 
@@ -240,8 +245,9 @@ def _is_accepted(act: Act, plan_approvals: Sequence[Act]) -> bool:
 def _roots_to_cover(lineage: Lineage) -> list[str]:
     """Return the roots that `automerge` must each cover.
 
-    A conversation is none if another root was filed or asked for there. An item always is, so a
-    part's `automerge` does not cover work on its goal.
+    A conversation is left out if another root was filed or asked for there, because covering that
+    root is enough. An item is never left out, so a part's `automerge` does not cover work on its
+    goal.
     """
     filed_in = {link.to for root in lineage.roots for link in _filing_links(root, lineage)}
     return [root for root in lineage.roots if is_item(root) or root not in filed_in]
@@ -262,9 +268,11 @@ def _is_ended(act: Act, automerges: Sequence[Act], roots: Sequence[str], lineage
 
 
 def _may_end(automerge: Act, act: Act, lineage: Lineage) -> bool:
-    """Whether the act is its giver's own earlier one, or a brake, on its own item or one above.
+    """Whether `automerge` can end this objection.
 
-    A no sticks to its item, so only `automerge` on that item ends it.
+    The objection must be earlier, and be the giver's own or an agent's `hold`. It must be on the
+    same item as `automerge`, or on one above. A refusal on an item is ended only by `automerge` on
+    that very item.
     """
     if is_later(act, automerge) or (act.by != automerge.by and act.effect != "brake"):
         return False

@@ -1,7 +1,7 @@
 """Updates a landing after the node has read what people did around its work. No I/O.
 
 New objections are stored on the landing, the state of the branch. If a person has since set
-`automerge` or approved the goal, the request to merge is withdrawn, because no yes is needed.
+`automerge` or approved the goal, the request to merge is withdrawn, because it is no longer needed.
 """
 
 from typing import Final
@@ -25,11 +25,11 @@ from crewlet.features.landing.checks.machine.transitions import (
 )
 
 UNAPPROVED_STATES: Final = ("waiting", "declined")
-"""The states in which a person was asked to merge, and has not said yes."""
+"""The states in which a person was asked to merge, and has not approved."""
 
 
 def acts_read(landing: Landing, input: ActsRead) -> Landing:
-    """Hold approved work again if its yes is not for all that people have done."""
+    """Store the objections. If one of them voids the approval, hold the work again."""
     new = without_voided_approval(landing, input.consent)
     if not new.request and new.state not in ENDED_STATES:
         new = with_quoted_objections(new, input.consent.objections)
@@ -43,12 +43,13 @@ def request_refreshed(landing: Landing, input: RequestRefreshed) -> Landing:
 
     - `input.merge` is the seat's `workspace.merge`. The caller leaves it empty to withdraw nothing,
       as while a running turn can still change the work.
-    - `input.shown_at` is set if a person is saying yes right now, and is shown the objections.
+    - `input.shown_at` is set if a person is approving right now, and is shown the objections.
     """
     consent = input.consent
-    # `has_unread_approval`: an approver's yes is unread in the seat's mailbox. A new objection
-    # would replace the request, and that earlier yes would not count. So store nothing yet, unless
-    # another yes is being given now. That one may also be for withdrawn work, which it brings back.
+    # If an approval still waits in the seat's mailbox, store nothing yet. A new objection would
+    # replace the request, and that approval would then not count. The exception is a person who is
+    # approving right now (`shown_at`). They must be shown the objections, even for withdrawn work,
+    # which their approval brings back.
     is_left_alone = landing.state in ENDED_STATES or consent.lineage.has_unread_approval
     if landing.state == "merged" or (is_left_alone and input.shown_at is None):
         return landing
@@ -59,7 +60,7 @@ def request_refreshed(landing: Landing, input: RequestRefreshed) -> Landing:
 
 
 def _without_needless_request(landing: Landing, input: RequestRefreshed) -> Landing:
-    """Withdraw the request to merge if the work no longer needs a person's yes.
+    """Withdraw the request to merge if the work no longer needs a person's approval.
 
     A request ends when the landing leaves `waiting`, so each of the first three cases withdraws it.
     A request to merge despite a problem with CI (a `waiver`) always stays.
@@ -84,8 +85,8 @@ def _without_needless_request(landing: Landing, input: RequestRefreshed) -> Land
 def _facts(landing: Landing, merge: str, consent: Consent) -> Facts:
     """Return the input for `ruling`, which decides whether the work may merge.
 
-    A pull request has its own stored `merge`. It may also have a `why`: a reason why only a
-    person may merge its commits.
+    A pull request has its own stored `merge`. Its commits may also need a person, as when one of
+    them is not an agent's.
     """
     assert landing.check is not None
     why = pull_of(landing).compared.why_needs_person if landing.has_pull else ""

@@ -39,10 +39,10 @@ BY_REVIEW: Final = f"Approve the pull request in a review without a text {_TO_ME
 _OWN_REVIEW: Final = "approve in a review without a text"
 
 APPROVAL_APPLIED_WITHIN: Final = timedelta(minutes=10)
-"""How long a yes in the thread may take to reach the landing. After that, it never will."""
+"""How long an approval in a thread may take to be applied. After that, it never will be."""
 
 MAX_APPROVAL_AGE: Final = timedelta(days=1)
-"""After a long pause of the node, an older comment on a forge is no yes."""
+"""A comment on a forge approves nothing if the node reads it later than this."""
 
 
 class Hint(Struct, frozen=True):
@@ -50,8 +50,8 @@ class Hint(Struct, frozen=True):
 
     - `post` is what the person wrote. The reply goes to the same thread.
     - `text` is the whole reply, and `next_step` is its last sentence, which says what to do.
-    - `since` is when the commit passed or last had a yes, valid or not. The same `next_step` is
-      posted only once after that time.
+    - `since` is when the commit passed or last had an approval, valid or not. The same `next_step`
+      is posted only once after that time.
     - `follows_agent_reply` says that the agent is going to reply to the post too.
     - `names_request` says that `next_step` has the id of the open request.
     """
@@ -98,7 +98,7 @@ def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hi
         return []
     approvals = (one.at for one in posts if one.effect == "yes" or _has_failed(one, audience))
     since = whole_seconds(max([landing.passed.at, *approvals]))
-    # A recorded approval no longer counts if someone's later words or no have ended it.
+    # A stored approval no longer counts if an objection has followed it.
     has_approval = bool(landing.approved_by) and not _approvals_since_objection(posts)[1]
     is_held = landing.has_pull and not has_approval
     objections = objections_of(landing, situation.consent) if is_held else Objections()
@@ -124,7 +124,7 @@ def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hi
 
 
 def _posts(landing: Landing, situation: Situation) -> tuple[Act, ...]:
-    """Return the comments and reviews on the item, and the last yes if that was neither."""
+    """Return the comments and reviews on the item, and the last approval if that was neither."""
     own = (
         one for one in situation.consent.acts if one.is_own and one.ancestor == situation.ancestor
     )
@@ -136,9 +136,9 @@ def _posts(landing: Landing, situation: Situation) -> tuple[Act, ...]:
 def for_reply(found: Sequence[Hint]) -> Hint | None:
     """Return the one of these hints that follows the agent's reply, if any.
 
-    The comment to which the agent replies will replace the request to merge with a new one, so the
-    present request's id would merge nothing. A hint with that id is left out, and the node posts
-    a hint with the new id after the turn."""
+    A hint that names the open request is left out. The person's comment will replace that request
+    with a new one, so its id would merge nothing. The node posts a hint with the new id after the
+    turn."""
     if not found or (found[-1].follows_agent_reply and found[-1].names_request):
         return None
     return found[-1]
@@ -147,7 +147,7 @@ def for_reply(found: Sequence[Hint]) -> Hint | None:
 def _latest_by_thread(posts: Sequence[Act]) -> list[Act]:
     """Return the last post of each thread to which a hint could reply.
 
-    A yes by command or button is in no thread.
+    An approval by command or button is in no thread.
     """
     written = [one for one in posts if (one.thread or one.field) and one.handled_as != "answer"]
     latest = {one.thread: one for one in written}
@@ -186,9 +186,9 @@ def _what_is_missing(
 
 
 def _is_pending(landing: Landing, now: datetime, posts: Sequence[Act], approval: Act) -> bool:
-    """Whether this yes is in the thread and has yet to reach the landing, but is expected to.
+    """Whether this approval is in the thread, and is expected to reach the landing soon.
 
-    A comment has reached it once it is in `landing.taken`, and a review once it is in
+    A comment has reached the landing once it is in `handled_comments`, and a review once it is in
     `used_reviews`.
     """
     if now - (approval.read_at or approval.at) > APPROVAL_APPLIED_WITHIN or not threads.was_shown(
@@ -208,7 +208,7 @@ def _is_pending(landing: Landing, now: datetime, posts: Sequence[Act], approval:
 
 
 def _has_failed(post: Act, audience: Audience) -> bool:
-    """Whether an approver's `crewlet approve` did not count as a yes."""
+    """Whether an approver's `crewlet approve` did not count as an approval."""
     is_go_ahead = post.parsed is not None and post.parsed.meaning == "go-ahead"
     return is_go_ahead and post.handled_as == "words" and post.by in audience.approvers
 
@@ -222,9 +222,9 @@ def _why_failed(approval: Act, audience: Audience) -> str:
 
 
 def _approvals_since_objection(posts: Sequence[Act]) -> tuple[list[Act], str]:
-    """Return the yeses that no objection follows, and who has ended the last yes.
+    """Return the approvals that no objection follows, and who has voided the last one.
 
-    That name is '' if the last yes still counts, or if there never was one.
+    That name is '' if the last approval still counts, or if there never was one.
     """
     approvals: list[Act] = []
     ended_by = ""
@@ -239,7 +239,7 @@ def _approvals_since_objection(posts: Sequence[Act]) -> tuple[list[Act], str]:
 
 
 def _needs_approval(landing: Landing, situation: Situation) -> bool:
-    """Whether the work needs a yes. While CI runs, this foresees that `auto` will ask."""
+    """Whether the work needs an approval now, or will need one when CI has finished."""
     consent = situation.consent
     if (
         landing.state in ("waiting", "declined", "passed")
@@ -252,11 +252,11 @@ def _needs_approval(landing: Landing, situation: Situation) -> bool:
     return is_due or bool(consent.objections) or landing.needs_approval(consent.automerge)
 
 
-# -- the words -------------------------------------------------------------------------
+# -- the wording-----------------------------------------------------------------------
 
 
 def _objectors_sentence(steps: RequiredSteps, objections: Objections, audience: Audience) -> str:
-    """Return a sentence on whose comments keep a review from being the yes, or ''."""
+    """Return a sentence on whose comments keep a review from merging the work, or ''."""
     if steps.needs_approver and not objections.allow(steps.reviewers):
         if objections.needs_approver:
             return (
@@ -276,14 +276,14 @@ def _objectors_sentence(steps: RequiredSteps, objections: Objections, audience: 
 def _describe_steps(
     landing: Landing, steps: RequiredSteps, post: Act, audience: Audience
 ) -> tuple[str, str]:
-    """Return two sentences: who may say yes, and what the post's writer can do to merge."""
+    """Return two sentences: who may approve, and what the post's writer can do to merge."""
     names = audience.listed(audience.approvers, "or")
     may_comment = post.by in audience.approvers and bool(steps.comment)
     approval = f"run `{steps.command}`"
     if steps.comment:
         approval = f"{'' if may_comment else f'ask {names} to '}comment `{steps.comment}`"
     review = _review(steps, post, audience)
-    if steps.needs_dismissal:  # its message may end a yes
+    if steps.needs_dismissal:  # first, as its message may void an approval
         rest = [review, approval if steps.needs_approver else ""]
         return "", _to_merge(", then ".join(filter(None, ["dismiss that review", *rest])))
     if steps.needs_approver:
@@ -305,7 +305,7 @@ def _describe_steps(
 
 
 def _review(steps: RequiredSteps, post: Act, audience: Audience) -> str:
-    """Return the words that ask for the review which the forge demands, or ''."""
+    """Return the phrase that asks for the review which the forge demands, or ''."""
     if steps.reviewers not in ((), (post.by,)):
         return f"ask {audience.listed(steps.reviewers)} to {_OWN_REVIEW}"
     return _OWN_REVIEW if steps.reviewers or steps.needs_review else ""

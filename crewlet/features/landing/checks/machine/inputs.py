@@ -99,7 +99,7 @@ class ItemRead(Input, frozen=True):
 class Answered(Input, frozen=True, kw_only=True):
     """A turn has answered. `items` are those whose claim it has made or taken back.
 
-    `claim` says what becomes of the statement that the work is finished:
+    `claim` says what becomes of the agent's statement that the work is finished:
 
     - `new`: the turn has made it, and no comment or change has reached the agent since.
     - `kept`: an earlier one, if any, stays.
@@ -113,7 +113,7 @@ class Answered(Input, frozen=True, kw_only=True):
     claim: ClaimChange = "kept"
     why_needs_person: str = ""
     may_offer_delegated_work: bool = False
-    """The seat merges and has a model, so its work for a colleague's item is offered."""
+    """The seat merges and has a model, so a person is asked about its work for a colleague."""
     has_outsider_text: bool = False
     """An outsider has written on the turn's item, which limits the turn's tools."""
     instructed_until: datetime = NEVER
@@ -125,8 +125,8 @@ class Answered(Input, frozen=True, kw_only=True):
 class Passed(Input, frozen=True):
     """The check has passed.
 
-    `merge` and `reviewer` are the seat's settings now. The seat `has_forge` work if it has a
-    `forge`. The other fields are as in `reason.Facts`.
+    `merge` and `reviewer` are the seat's settings now. With `has_forge`, the work goes into a pull
+    request. The other fields are as in `reason.Facts`.
     """
 
     check_result: CheckResult
@@ -166,7 +166,7 @@ class SafetyStopped(Input, frozen=True):
 
 
 class Reviewed(Input, frozen=True):
-    """The seat's reviewer has decided. A no sends the work back at most `rounds` times."""
+    """The seat's reviewer has decided. It can send the work back at most `rounds` times."""
 
     review: AgentReview
     rounds: int
@@ -203,7 +203,7 @@ class RequestRefreshed(Input, frozen=True):
 
     `merge` is the seat's `workspace.merge`. If it is empty, an open request to merge stays, even
     if it is no longer needed.
-    `shown_at` is set if the objections are being shown to a person who has tried to say yes.
+    `shown_at` is set if the objections are being shown to a person who has tried to approve.
     `read` has the ids of the objections that this person has read.
     """
 
@@ -243,7 +243,7 @@ class Merged(Input, frozen=True):
     check_result: CheckResult
     in_turn: bool = False
     has_unread_updates: bool = False
-    """There is news that the agent has yet to read, so its items stay open."""
+    """The agent has yet to read a comment or an edit, so its items stay open."""
 
 
 class Withdrawn(Input, frozen=True):
@@ -253,7 +253,7 @@ class Withdrawn(Input, frozen=True):
 
 
 class Restored(Input, frozen=True):
-    """A person says yes to passed work that was set aside. Its item is the seat's again."""
+    """A person approves work that was withdrawn or sent back. Its item is the seat's again."""
 
     head: str
 
@@ -265,7 +265,7 @@ class Reassigned(Input, frozen=True):
 
 
 class Stranded(Input, frozen=True):
-    """No turn will take up the passed work, nor the replies on these `channels`."""
+    """No turn will continue the passed work, or read colleagues' replies on these `channels`."""
 
     channels: tuple[str, ...]
     has_outsider_text: bool = False
@@ -273,7 +273,7 @@ class Stranded(Input, frozen=True):
 
 
 class LeftOver(Input, frozen=True):
-    """The task has ended, and nothing is going to offer its passed work."""
+    """The task has ended, and nothing is going to merge its passed work or ask about it."""
 
     at: datetime
 

@@ -44,7 +44,7 @@ State = Literal[
 - `failed`: the check or the merge has failed. `Landing.fixer` says who acts next.
 - `held`: the work waits for what `Landing.hold` names.
 - `reviewing`: it waits for the agent that is the seat's `reviewer`.
-- `declined`: a person has said no, or the request has expired.
+- `declined`: a person has refused, or the request has expired.
 - `withdrawn`: its item was closed or taken away from the seat.
 """
 
@@ -57,7 +57,7 @@ MERGEABLE_STATES: Final[tuple[State, ...]] = (
     "declined",
     "submitted",
 )
-"""The states in which a person's yes counts."""
+"""The states in which a person's approval counts."""
 
 type Fixer = Literal["agent", "node", "person"]
 """Who acts next after a failure."""
@@ -82,7 +82,7 @@ class Item(Struct, frozen=True, omit_defaults=True):
 
 
 class Hold(Struct, frozen=True):
-    """Why work is neither merged nor offered yet. `text` follows the words "waits for"."""
+    """What passed work waits for. `text` completes the phrase "It waits for ..."."""
 
     code: str
     text: str
@@ -99,7 +99,7 @@ class Pass(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class HandledComment(Struct, frozen=True, array_like=True):
-    """What a handled command or courtesy has done. `position` and `event_id` name the comment."""
+    """The `effect` that a comment such as `crewlet approve` or "Thanks!" has had."""
 
     position: int
     effect: CommentEffect
@@ -276,12 +276,12 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     described_in: str = ""
 
     claimed_commit: str = field(default="", name="claim")
-    """The commit that the agent has called finished. News for the agent clears it."""
+    """The commit that the agent has called finished. A new comment or edit clears it."""
     passed: Pass | None = None
     earlier_passes: tuple[tuple[str, datetime], ...] = ()
     """The unmerged commits before the head that have passed, each with that time."""
     handled_comments: tuple[HandledComment, ...] = field(default=(), name="taken")
-    """What the latest commands and courtesy in comments have done. That never changes."""
+    """The latest comments that the node has handled. Their effect is never judged again."""
     chat: str = ""
     """The conversation in which the work began, or '' if it began on an item."""
     ordered_at: datetime = field(default=NEVER, name="asked_at")
@@ -289,7 +289,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     worked_in: tuple[str, ...] = field(default=(), name="places")
     """The conversations whose turns have had its checkout, since the unmerged work began."""
     quoted_objections: tuple[Act, ...] | None = field(default=None, name="words")
-    """The objections that its request quotes, or that the next one will. No rule reads them."""
+    """The objections that its request quotes, or that the next will. They are only for display."""
     unquoted_count: int = field(default=0, name="unquoted")
     """How many further objections there are."""
     act_shown_at: dict[str, datetime] = field(default_factory=dict, name="shown")
@@ -299,9 +299,9 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     has_outsider: bool = False
     """An outsider's turn could write to the checkout."""
     approval: Act | None = field(default=None, name="yes")
-    """The yes by which the work is on its way to the merge."""
+    """The approval that is in force."""
     acts: tuple[Act, ...] = ()
-    """The yeses, noes and stops that are stored only here, in the order of their arrival."""
+    """The approvals, refusals and stops of this branch, in the order of their arrival."""
     refused: tuple[str, ...] = ()
     """The commits that a person has refused, and those with the same change."""
     moves: tuple[Move, ...] = ()
@@ -318,11 +318,11 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     unmerged_commit: str = field(default="", name="unmerged")
     """The last commit that has passed without an open item, until it is merged or refused."""
     left_over_at: datetime | None = field(default=None, name="left_at")
-    """When the node found that no turn is going to offer or merge that commit."""
+    """When the node found that no turn is going to merge that commit or ask about it."""
 
     hold: Hold | None = None
     why_needs_person: str = field(default="", name="needs_person")
-    """Why only a yes merges the branch. It stays until the merge."""
+    """Why a person must approve the branch, even with `automerge`. It stays until the merge."""
     why_auto_asks: str = field(default="", name="asked")
     """Why `auto` asks about the branch from now on, unless a person sets `automerge`."""
     tasks: tuple[str, ...] = ()
@@ -335,7 +335,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     requests: int = 0
     """How many requests were opened. It makes the id of each new one differ."""
     outdated_requests: tuple[str, ...] = field(default=(), name="outdated")
-    """Recent requests that miss a later objection. No yes to one of them counts."""
+    """Recent requests that lack a later objection. Approving one of them merges nothing."""
     answered_request: str = field(default="", name="answered")
     """The id of the last request whose answer has been applied to this landing."""
     send_backs: int = 0
@@ -423,23 +423,26 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def last_approval(self) -> Act | None:
-        """The most recent yes, even one that has ended. It merges nothing."""
+        """The most recent approval, even one that has ended. It merges nothing."""
         return next((one for one in reversed(self.acts) if one.effect == "yes"), None)
 
     @property
     def last_direct_approval(self) -> Act | None:
-        """The last yes other than a review. It ends all earlier holds, also for later commits."""
+        """The last approval by a command or a comment. It ends all earlier stops for good."""
         approvals = (one for one in reversed(self.acts) if one.effect == "yes")
         return next((one for one in approvals if one.review is None), None)
 
     @property
     def refused_at(self) -> datetime | None:
-        """The time of the last no, move back, or closing of its pull request."""
+        """When the work was last refused, its item moved back, or its pull request closed."""
         return max((one.at for one in self.acts if one.effect != "yes"), default=None)
 
     @property
     def stopped_by(self) -> str:
-        """Who has last said no or moved the item back since the go-ahead, other than the seat."""
+        """Who has last refused the work or moved its item back, or ''.
+
+        The seat itself does not count, nor does an act before `last_direct_approval`.
+        """
         since = takewhile(lambda one: one != self.last_direct_approval, reversed(self.acts))
         return next((one.by for one in since if one.effect != "yes" and one.by), "")
 
@@ -461,7 +464,8 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Whether the work was refused, set back or closed since its pull request opened.
 
         A person may have meant to hold it. So no claim of the agent merges this commit or a later
-        one. Later commits are freed by a yes that is no review, or by `automerge`.
+        one. Later commits can merge again after `automerge`, or after an approval by a command or a
+        comment.
         """
         if self.refused_at is None or self.pull is None or self.pull.state == "merged":
             return False
@@ -477,8 +481,8 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def is_released_by(self, automerge: str) -> bool:
         """Whether the `automerge` of this person, if any, overrides `why_auto_asks`.
 
-        It does not while the only check is one under a yes, which has not looked for findings such
-        as a changed protected file.
+        It does not if the last check ran after an approval. Such a check skips the search for
+        findings, such as a changed protected file.
         """
         is_unjudged = self.check is not None and self.check.under_yes
         return bool(automerge) and not (self.why_needs_person or is_unjudged)
@@ -502,7 +506,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def approved_by(self) -> str:
-        """The person whose yes stands for this change, or ''."""
+        """The person whose approval is in force for the head, or ''."""
         approval = self.approval
         if approval is None or approval.commit != self.head:
             return ""
@@ -522,9 +526,9 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def needs_claim(self) -> bool:
-        """Whether the work is for an item, and so is offered only once the agent claims it.
+        """Whether the work is for an item, and so goes on only once the agent calls it finished.
 
-        Outside the tracker, each answer offers its work to a person.
+        Outside the tracker, each answer proposes its work for a merge.
         """
         item = self.last_turn.origin.work_item
         return item is not None and item.backend == TRACKER
@@ -551,7 +555,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_proposed(self) -> bool:
-        """Whether the work is put forward for a merge: an item is claimed, or none need be."""
+        """Whether the work is proposed for a merge: it is called finished, or need not be."""
         return bool(self.claimed_states) or not self.needs_claim
 
     @property
@@ -565,7 +569,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_mergeable(self) -> bool:
-        """Whether the work has passed, and is in a state in which a person's yes counts."""
+        """Whether the work has passed, and is in a state in which a person's approval counts."""
         if self.pull is not None and self.pull.merge == "off":
             return False
         is_left_to_turn = self.state == "approved" and self.in_turn  # which may have been stopped
@@ -573,9 +577,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_restorable(self) -> bool:
-        """Whether an item's passed work has left the way to its merge.
-
-        The item was closed or reassigned, or the work was sent back."""
+        """Whether an approval could bring back passed work that was withdrawn or sent back."""
         has_passed = self.work.verdict == "passed" and self.has_work
         return self.state in ("withdrawn", "pushed") and has_passed and not self.has_no_open_item
 
@@ -607,7 +609,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def summary(self) -> str:
-        """The agent's words, for the person who decides about the whole change."""
+        """The agent's description and last answer, for the person who decides on the merge."""
         if self.description in ("", self.answer):
             return self.answer
         return f"{self.description}\n\n{self.answer}".strip()

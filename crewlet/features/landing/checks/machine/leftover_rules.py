@@ -1,7 +1,7 @@
 """Keeps passed work that has no open item from being forgotten. No I/O.
 
 An open item reminds people of its branch. Work for a chat or a colleague has no such item, so its
-landing notes the passed commit as `unmerged`, until that is merged or refused.
+stored state keeps the passed commit in `unmerged_commit` until it is merged or refused.
 background/leftovers.py finds out when its task has ended. A person is then asked, or the report
 names it.
 """
@@ -22,7 +22,7 @@ def with_unmerged_commit(landing: Landing) -> Landing:
 
 
 def needs_further_turn(landing: Landing) -> bool:
-    """Whether only a further turn would offer or merge the work."""
+    """Whether only a further turn would merge the work or ask a person about it."""
     if landing.has_pull or landing.effects:
         return False
     if landing.state == "approved":
@@ -33,7 +33,7 @@ def needs_further_turn(landing: Landing) -> bool:
 def is_delegated_work(landing: Landing) -> bool:
     """Whether the agent did this work at a colleague's request, for the colleague's item.
 
-    It cannot claim that item, so the work would never be offered in the usual way.
+    It cannot claim that item, so no person would be asked about the merge in the usual way.
     """
     origin = landing.last_turn.origin
     was_asked = bool(origin.chain) and not origin.conversation_identity
@@ -41,11 +41,13 @@ def is_delegated_work(landing: Landing) -> bool:
 
 
 def as_delegated_work(landing: Landing, *, has_outsider_text: bool) -> Landing:
-    """Detach work for a colleague from the colleague's item, and note that item in `helps`.
+    """Detach work for a colleague from the colleague's item, and keep its key.
 
-    The work can then be offered to a person without a claim, and be sent back even after the item
-    is closed. `has_outsider_text` says that an outsider has written on the item. Later turns no
-    longer get the item's limit on tools, so they are then marked as not trusted.
+    A person can then be asked to merge the work without a claim, and can send it back even after
+    the item is closed.
+
+    If an outsider has written on the item, its turns have limited tools. Later turns on the
+    detached work lack that limit, so they are marked as not trusted.
     """
     last_turn = landing.last_turn
     assert last_turn.origin.work_item is not None
@@ -62,7 +64,7 @@ def as_delegated_work(landing: Landing, *, has_outsider_text: bool) -> Landing:
 
 
 def stranded(landing: Landing, input: inputs.Stranded) -> Landing:
-    """Offer passed work to a person, because no turn will take it up."""
+    """Ask a person to merge passed work, because no turn will continue it."""
     if (
         landing.state not in ("held", "passed")
         or landing.check is None

@@ -2,7 +2,7 @@
 
 The node cannot tell "Please wait until Monday" from any other comment, and a model may call its
 work finished whatever it has read. So each comment stands against a colleague's approval, until its
-writer approves without a text or an approver says yes.
+author approves in a review without a text, or an approver gives `crewlet approve`.
 """
 
 from crewlet.features.landing.checks.machine.acts import Act, is_later
@@ -11,14 +11,15 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import Objections
 
 _OBJECTING_FIELDS = ("", "comment", "title", "body", "labels", "undo")
-"""A change of any other field of the work's own item ends an earlier yes, but no later review."""
+"""The fields of the work's own item whose change also keeps a later review from merging it."""
 
 
 def standing_objections(landing: Landing, consent: Consent) -> list[Act]:
-    """Return the acts that keep any approving review from being the yes.
+    """Return the objections that keep an approving review from merging the work.
 
-    One stops counting once its writer has approved after it, or an approver has said yes to it. Any
-    later review ends an agent's `hold` on the item (`brake`).
+    An objection stops counting once its author has approved in a later review, or an approver who
+    was shown it has approved by a command or a comment. An agent's `hold` on the item (`brake`) is
+    never returned, because any later review ends it.
     """
     own = (
         one
@@ -45,7 +46,8 @@ def objections(landing: Landing, consent: Consent) -> Objections:
     """Return who objects, and whose approving review would therefore be needed."""
     counting = standing_objections(landing, consent)
     reviewers = {one.by for one in counting}
-    # The item has no copy of a comment if its writer is unknown, and their review would be no yes.
+    # A comment is not copied to the item if its author's rights are unknown. Their review could not
+    # allow the merge either.
     is_unknown = any(one.thread and not one.position for one in counting)
     stopped_by = {landing.stopped_by} - {""}
     reviews = {one.review for one in consent.acts if one.is_approving_review}

@@ -1,7 +1,7 @@
-"""Applies a person's yes or no to a branch that waits for its merge. No I/O.
+"""Applies a person's approval or refusal to a branch that waits for its merge. No I/O.
 
-A yes approves the commit that the person saw. A no with a reason sends the work back to the agent,
-and one without leaves it unmerged. The latest act decides.
+An approval is for the commit that the person saw. A refusal with a reason sends the work back to
+the agent, and one without leaves it unmerged. The latest act decides.
 """
 
 from typing import Final
@@ -46,7 +46,7 @@ MAX_HANDLED_COMMENTS: Final = 100
 
 
 def decided(landing: Landing, input: Decided) -> Landing:
-    """Apply a yes, a no, or the expiry of a request. The same answer counts only once."""
+    """Apply an approval, a refusal, or the expiry of a request. Each answer counts only once."""
     if input.run_id and input.run_id == landing.answered_request:
         return landing
     verdict = input.verdict
@@ -61,20 +61,20 @@ def decided(landing: Landing, input: Decided) -> Landing:
 
 
 def comment_handled(landing: Landing, input: CommentHandled) -> Landing:
-    """Note a comment as handled, and apply its yes or no unless a later yes stands."""
+    """Record a comment as handled, and apply its verdict unless a later approval is in force."""
     others = (one for one in landing.handled_comments if one.position != input.comment.position)
     landing = replace(landing, handled_comments=(*others, input.comment)[-MAX_HANDLED_COMMENTS:])
     if input.decided is None:
         return landing
     verdict = input.decided.verdict
     approval = landing.approval if landing.approved_by else None
-    if verdict.answer == "no":  # a later approving review does not outrank a no; any other yes does
+    if verdict.answer == "no":  # no review overrides a refusal; a later command or comment does
         approval = landing.last_direct_approval
     return landing if approval and approval.at > verdict.at else decided(landing, input.decided)
 
 
 def _apply_approval(landing: Landing, input: Decided) -> Landing:
-    """Store a person's yes, and pass the work on to its merge or its pull request."""
+    """Store a person's approval, and pass the work on to its merge or its pull request."""
     _expect_mergeable(landing, input)
     if landing.refused_at is not None and input.verdict.at < landing.refused_at:
         raise Stale("a person has said no since")
@@ -95,7 +95,7 @@ def _apply_approval(landing: Landing, input: Decided) -> Landing:
         overridden_hold=landing.hold.code if landing.state == "held" and landing.hold else "",
         ci_waiver=head_of(landing).waiver,
     )
-    # A comment without a request was shown no hold and no trouble with CI, so it overrides none.
+    # A comment without a request was shown no hold and no problem with CI, so it overrides none.
     if verdict.event_id and not input.run_id:
         approval = replace(
             approval,
@@ -115,9 +115,9 @@ def _apply_approval(landing: Landing, input: Decided) -> Landing:
 
 
 def _apply_refusal(landing: Landing, verdict: Verdict) -> Landing:
-    """Store a person's no. With a reason, the work goes back to the agent.
+    """Store a person's refusal. With a reason, the work goes back to the agent.
 
-    A no counts in every open state, even if the agent has just pushed another commit.
+    A refusal counts in every open state, even if the agent has just pushed another commit.
     """
     if landing.state in ENDED_STATES:
         raise Stale(f"the work is {landing.state}")
@@ -151,7 +151,7 @@ def _send_back_to_agent(landing: Landing, verdict: Verdict) -> Landing:
 
 
 def _expect_mergeable(landing: Landing, input: Decided) -> None:
-    """Raise Stale unless the answer is about this commit and base, and a yes could merge them."""
+    """Raise Stale unless the answer is about this commit and base, and they could be merged."""
     if input.head != landing.head:
         raise Stale(f"the branch is at {landing.head[:7]} now")
     if input.base != landing.base:

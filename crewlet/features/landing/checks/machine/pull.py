@@ -66,7 +66,7 @@ class Review(Struct, frozen=True, kw_only=True):
 
     - `by` is the user's login on the forge.
     - `is_by_agent` is true if that login is an agent's.
-    - `may_approve_merge` is false if an approval by this user could not be the yes to merge.
+    - `may_approve_merge` is false if this user's approving review could not allow the merge.
     - `is_disabled` is true if the user is a person who was disabled in crewlet.
     """
 
@@ -88,7 +88,7 @@ class Review(Struct, frozen=True, kw_only=True):
 class ChangeRequest(Struct, frozen=True, omit_defaults=True):
     """A person's request for changes. Their approving review ends it.
 
-    With `may_approve_merge`, that review can also be the yes to merge.
+    With `may_approve_merge`, that review can also allow the merge.
     """
 
     by: str
@@ -97,11 +97,11 @@ class ChangeRequest(Struct, frozen=True, omit_defaults=True):
 
 
 class Objections(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Whose comments keep an approving review from being the yes to merge.
+    """The people whose comments keep an approving review from merging the work.
 
     - `by` are the people who may have asked to wait.
-    - A review is a yes only once all `reviewers` have approved; with `needs_approver`, not even
-      then.
+    - `reviewers` must all approve in a review before any review merges the work.
+    - `needs_approver`: no review is enough. It takes an approver's command or comment.
     - `approving` are those whose only comments are the texts of their approving reviews.
     """
 
@@ -111,7 +111,7 @@ class Objections(Struct, frozen=True, kw_only=True, omit_defaults=True):
     approving: tuple[str, ...] = ()
 
     def allow(self, approving: Collection[str]) -> bool:
-        """Whether the approving reviews of these writers would give a yes."""
+        """Whether the approving reviews of these people would allow the merge."""
         return not self.needs_approver and all(one in approving for one in self.reviewers)
 
 
@@ -197,11 +197,12 @@ class QueueEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Setback(Struct, frozen=True):
     """Why a pull request has left the node's queue.
 
-    `digest` is a digest of its reviews, its CI results and its yes. It may queue again when that
-    digest changes. If `kind` is `blocked`, it may also queue again when the forge allows its merge.
+    `digest` covers its reviews, its CI results and its approval. It may queue again when one of
+    those changes. `kind` says what else may happen:
 
-    While it is out of the queue, the node may still ask the forge to merge it, unless `kind` is
-    `stopped`.
+    - `refused`: the node may still ask the forge to merge it, outside the queue.
+    - `blocked`: the same, and it may queue again when the forge allows its merge.
+    - `stopped`: nothing else.
     """
 
     kind: SetbackKind
@@ -244,7 +245,7 @@ class Head(Struct, frozen=True, kw_only=True, omit_defaults=True):
     was_blocked: bool = False
     """GitHub last said that the merge is blocked, although CI was green."""
     waiver: str = ""
-    """The troubles with CI about which a person was asked, and which their yes waives."""
+    """The problems with CI about which a person was asked. Their approval waives these."""
     earlier: tuple[str, ...] = ()
     """The heads with the same change, before the node merged the base into them."""
     update: str = ""
@@ -301,7 +302,7 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     last_comment_position: int = field(default=0, name="spoken")
     """The tracker's position of the last comment of a person on its items."""
     used_reviews: tuple[int, ...] = ()
-    """The ids of the approving reviews that were judged. Each can be a yes only once."""
+    """The ids of the approving reviews that were judged. Each counts only once."""
 
     @property
     def is_followed(self) -> bool:

@@ -1,7 +1,7 @@
 """What can happen to a pull request, as inputs to the `Landing` of its branch. No I/O.
 
-The main input is `PullSnapshot`,
-one read of GitHub or Gitea. pull_rules.py says what each input does.
+The main input is `PullSnapshot`, one read of GitHub or Gitea. pull_rules.py says what each input
+does.
 """
 
 from datetime import datetime

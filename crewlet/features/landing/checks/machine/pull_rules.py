@@ -66,7 +66,7 @@ from crewlet.features.landing.checks.machine.transitions import (
 from crewlet.features.landing.checks.machine.verdict import CheckResult
 
 FULLY_READ_STATES: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
-"""The states in which all of a read of the forge counts, such as CI. In others, only reviews do."""
+"""The states in which CI's results are applied. In all others, only the reviews are."""
 
 MAX_HISTORY_ENTRIES: Final = 100
 """How many earlier heads, and how many replaced pull requests, a landing remembers."""
@@ -142,9 +142,9 @@ def _request_pull(landing: Landing) -> Landing:
 
 
 def without_pull(landing: Landing) -> Landing:
-    """Drop the pull request from the landing, and the yes that was given for it.
+    """Drop the pull request from the landing, and the approval that was given for it.
 
-    That yes relied on CI and reviews, for which a direct push to the base would not wait.
+    That approval relied on CI and reviews, for which a direct push to the base would not wait.
     """
     return replace(landing, pull=None, approval=None if landing.has_pull else landing.approval)
 
@@ -152,8 +152,9 @@ def without_pull(landing: Landing) -> Landing:
 def counted_failure(landing: Landing, input: Failed) -> tuple[Landing, Failed]:
     """Count a check that has failed outside a turn, as after a move of the base.
 
-    Return the landing and the failure. That goes to a person in place of the agent after
-    MAX_CONFLICTS, or if a person has pushed the commit and the failure is no conflict.
+    Return the landing and the failure. In two cases the failure goes to a person, and not to the
+    agent: after MAX_CONFLICTS failures, or if a person has pushed the commit and the failure is no
+    conflict.
     """
     conflicts = pull_of(landing).conflicts
     if input.fixer != "agent":
@@ -209,8 +210,9 @@ def _note_replaced(landing: Landing) -> Landing:
 def _reopened(landing: Landing, input: pull_inputs.Reopened) -> Landing:
     """Resume work whose closed pull request is open again.
 
-    Its claim counts again, unless the item has news for the agent. A yes does not: the closing has
-    ended it.
+    If the agent had called the work finished, that counts again, unless the item has a comment or
+    an edit that it has not read. An approval does not count again, because the closing has voided
+    it.
     """
     _expect(landing, "withdrawn")
     found = input.pull_request
@@ -266,7 +268,8 @@ def _snapshot_read(landing: Landing, input: pull_inputs.PullSnapshot) -> Landing
     landing = with_consent(landing, input.consent)
     if input.pull_request.head == landing.head and not input.pull_request.shows(landing.head):
         return _wait_until_head_shown(landing, input)
-    # Only a claimed item has holds, so a yes to unclaimed work needs a further read.
+    # Holds are read only for items that are called finished. So if other work is approved now, a
+    # further read must look for holds before the merge.
     if landing.state not in FULLY_READ_STATES or (
         landing.state == "declined" and not landing.is_proposed
     ):
@@ -292,7 +295,8 @@ def _wait_until_head_shown(landing: Landing, snapshot: pull_inputs.PullSnapshot)
 def _only_reviews(landing: Landing, snapshot: pull_inputs.PullSnapshot) -> Landing:
     """Apply only the reviews, to passed work that is not yet meant to merge by its pull request.
 
-    An approval then moves it on. One for a commit that the landing lacks makes the node fetch that.
+    An approving review then moves it on. If the review is of a commit that the landing does not
+    have yet, the node first fetches that commit.
     """
     if snapshot.pull_request.head == landing.head:
         landing = with_review_approval(landing, snapshot, (landing.head, *head_of(landing).earlier))
@@ -321,7 +325,7 @@ def _fetched(landing: Landing, input: pull_inputs.Fetched) -> Landing:
 def _updated(landing: Landing, new: Landing) -> Landing:
     """Carry the state over to `new`, whose head is the node's own merge with the base.
 
-    The change is the same, so the claim, the yes and the entry in the queue stay.
+    The change is the same, so the claim, the approval and the entry in the queue stay.
     """
     old = head_of(landing)
     head = Head(

@@ -15,10 +15,10 @@ No list is stored. Each landing has its own entry, so all seats and nodes find t
 
 One pull request must not hold up the rest. It leaves the queue if it fails or needs a person. If
 the forge does not merge it, it also gets a `Setback`: it stays out until a review, a result of CI
-or the yes changes, because another try would end the same way.
+or the approval changes, because another try would end the same way.
 
-Start at `after_reading`, which has steps 1 to 3; `after_postponing` has step 4. Both tell the
-follower its next step in `Pull.due`. GitHub's own merge queue is another queue, after this one.
+Start at `after_reading`, which has steps 1 to 3; `after_postponing` has step 4. Both tell the pull
+watcher its next step in `Pull.due`. GitHub's own merge queue is another queue, after this one.
 """
 
 from collections.abc import Iterable
@@ -235,7 +235,7 @@ def must_leave(landing: Landing, snapshot: PullSnapshot | None = None) -> bool:
 
 
 def after_dequeuing(landing: Landing, input: Dequeued) -> Landing:
-    """Note the try to take it out of the forge's queue. People hear of a failure only once."""
+    """Note the try to take it out of the forge's queue. A failure is posted only once."""
     head = head_of(landing)
     if head.queued_since is None or (input.failure and head.is_stuck):
         return landing
@@ -274,8 +274,8 @@ def _waiting_for_retry(landing: Landing, setback: Setback) -> Landing:
 def _kept_out(landing: Landing, setback: Setback, snapshot: PullSnapshot) -> Landing:
     """Keep a landing with a setback out of the queue.
 
-    Its merge stays due if it is checked, no other waits, and it is not `stopped`: to ask the forge
-    again then costs nothing.
+    The node may still ask the forge to merge it, if that delays no other pull request. So its check
+    must be current, no other may be waiting, and the setback must not be `stopped`.
     """
     may_ask = setback.kind != "stopped" and snapshot.is_checked and not snapshot.waits_in_queue
     return _waiting_for_retry(landing if may_ask else _without_due_merge(landing), setback)
@@ -289,7 +289,7 @@ def _still_stands(setback: Setback, landing: Landing, snapshot: PullSnapshot) ->
 
 
 def _digest(landing: Landing, snapshot: PullSnapshot) -> str:
-    """Return a digest of the reviews, the results of CI and the yes."""
+    """Return a digest of the reviews, the results of CI and the approval."""
     reviews = sorted((one.by, one.id, one.approves) for one in snapshot.reviews)
     jobs = sorted((one.name, one.state, one.url) for one in snapshot.jobs)
     approved_at = (

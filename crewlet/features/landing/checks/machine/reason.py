@@ -1,11 +1,11 @@
 """Decides whether checked work may be merged now, and gives the reason or what is missing.
 
-A merge needs a passed check of this very commit, and one of two reasons. Either a person has said
-yes, or the mode is `auto` and the agent has called the work finished, with no cause to ask a
+A merge needs a passed check of this very commit, and one of two reasons. Either a person has
+approved, or the mode is `auto` and the agent has called the work finished, with no cause to ask a
 person.
 
 The node calls `ruling`, with facts that it has just read, before each push to a base and each merge
-of a pull request. docs/reference/checks.md states the rule in words. No I/O.
+of a pull request. docs/reference/checks.md has the rule for users. No I/O.
 """
 
 from datetime import datetime
@@ -48,10 +48,10 @@ class Merge(Struct, frozen=True):
 
 
 class AskPerson(Struct, frozen=True):
-    """Ask a person, because only a yes is missing.
+    """Ask a person, because only an approval is missing.
 
-    With `is_lasting`, the branch keeps needing a yes or `automerge`, even if the agent calls it
-    finished again.
+    With `is_lasting`, the branch needs an approval or `automerge` from now on, even if the agent
+    calls it finished again.
     """
 
     why: str = ""
@@ -86,7 +86,8 @@ def ruling(landing: Landing, facts: Facts) -> Ruling:
         return DoNotMerge()
     if not (landing.is_proposed or landing.approved_by):
         return DoNotMerge(sentences.UNCLAIMED)
-    # A running turn has moved its item back. Only a later yes overrides that, and not a review.
+    # A running turn has moved its item back. Only a later approval overrides that, and not a
+    # review.
     is_review = landing.approval is not None and landing.approval.review is not None
     if any(is_review or not landing.has_approval_since(move.at) for move in landing.moves):
         return Hold("check", f"the answer of {landing.seat}, which has moved its item back")
@@ -108,7 +109,7 @@ def ruling(landing: Landing, facts: Facts) -> Ruling:
 
 
 def approval_overrides(landing: Landing, hold: Hold, *, on_forge: bool) -> bool:
-    """Whether a person's yes overrides the hold.
+    """Whether a person's approval overrides the hold.
 
     On a pull request, it overrides only a hold that was shown to them with the request.
     """
@@ -118,7 +119,7 @@ def approval_overrides(landing: Landing, hold: Hold, *, on_forge: bool) -> bool:
 
 
 def must_store_reason(landing: Landing, facts: Facts) -> bool:
-    """Whether the reason to ask must be stored, so that only a yes can merge the branch.
+    """Whether the reason to ask must be stored, so that the branch always needs an approval.
 
     `automerge` never ends such a reason, and a later read might not find it again.
     """
@@ -147,7 +148,7 @@ def _why_needs_person(landing: Landing, facts: Facts) -> str:
 
 
 def _why_asked_again(landing: Landing, facts: Facts) -> str:
-    """Say why a person is asked again about a change that has had a yes, or return ''."""
+    """Say why a person is asked again about a change that has had an approval, or return ''."""
     is_released = landing.is_released_by(facts.consent.automerge)
     return (
         landing.why_auto_asks
@@ -187,8 +188,8 @@ def _ask_unless_auto(landing: Landing, facts: Facts) -> AskPerson | None:
     """Ask a person, unless the mode is `auto` and the agent's claim is enough.
 
     An objection is not put into `why`, because the request quotes it anyway. If all objections are
-    on a goal, the offer is not lasting: a later yes on the goal frees the work again. So does a
-    person's closing of the goal's blocker.
+    on a goal, the result has `is_lasting=False`. A later approval on the goal then lets the work
+    merge by itself again. The same applies if the work waits only for a blocker of the goal.
     """
     consent = facts.consent
     if _why_asked_again(landing, facts) or (
@@ -210,7 +211,9 @@ def _ask_unless_auto(landing: Landing, facts: Facts) -> AskPerson | None:
         return AskPerson(consent.why_needs_person or sentences.NOT_CLAIMED, is_lasting=False)
     if "review" in landing.claimed_states.values():
         return AskPerson(sentences.WANTS_REVIEW)
-    if landing.is_refused and not consent.objections:  # a yes on the goal has ended the refusal
+    if (
+        landing.is_refused and not consent.objections
+    ):  # an approval on the goal has ended the refusal
         return AskPerson(sentences.SAME_COMMIT)
     if facts.check_result.doubt:  # the verdict names it
         return AskPerson(consent.why_needs_person)

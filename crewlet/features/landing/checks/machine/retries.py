@@ -54,10 +54,10 @@ def is_new_conflict(check_result: CheckResult, note: CheckNote) -> bool:
 def goes_back_to_agent(
     check_result: CheckResult, earlier: CheckResult | None, note: CheckNote, retries: int
 ) -> bool:
-    """Whether a failure goes back to the agent in its turn, to be mended.
+    """Whether a failure goes back to the agent in its turn, to be fixed.
 
     That happens at most `retries` times, and a conflict with a new commit of the base is not
-    counted. If the base itself fails the check, that goes back only once, because mending it may be
+    counted. If the base itself fails the check, that goes back only once, because fixing it may be
     the agent's task.
     """
     if check_result.reason not in ("check", "conflict", "base") or is_repeated(

@@ -1,7 +1,8 @@
 """Has a second agent (`workspace.reviewer`) review passed work before its merge. No I/O.
 
-The reviewer can only hold work back. Its no returns the work to the author, and after the allowed
-rounds a person decides. Its yes merges nothing: the work then follows the usual rule.
+The reviewer can only hold work back. If it rejects the work, that goes back to the author, and
+after the allowed rounds a person decides. If it accepts the work, that merges nothing: the usual
+rules then apply.
 """
 
 from msgspec.structs import replace
@@ -25,9 +26,9 @@ from crewlet.features.landing.checks.machine.transitions import (
 
 
 def held_for_review(landing: Landing, input: Passed) -> Landing | None:
-    """Hold passed work that lacks the reviewer's yes, and return the new landing.
+    """Hold passed work that lacks the reviewer's approval, and return the new landing.
 
-    Return None if the work needs no review now, or has the reviewer's yes.
+    Return None if the work needs no review now, or has the reviewer's approval.
     """
     if (
         not input.reviewer
@@ -66,7 +67,7 @@ def _ask_reviewer(landing: Landing, reviewer: str) -> Landing:
 
 
 def reviewed(landing: Landing, input: Reviewed) -> Landing:
-    """Apply the reviewer's verdict. A no sends the work back, while rounds are left.
+    """Apply the reviewer's verdict. A rejection sends the work back while rounds are left.
 
     Otherwise the lander checks the work once more, and `held_for_review` then acts on the verdict.
     """

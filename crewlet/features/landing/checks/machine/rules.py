@@ -1,8 +1,8 @@
 """The state machine of a branch on its way to a merge: `step` applies one input. No I/O.
 
-The state is a `Landing`. `input` is the input, and `RULES` at the end names
-the function for each. Those for the agent's work, the check and the merge are here; the others are
-in the files beside this one.
+The state is a `Landing`, and inputs.py has the inputs. `RULES` at the end names the function for
+each input. Those for the agent's work, the check and the merge are here. The others are in the
+files beside this one.
 
 docs/internals/landing.md shows all transitions as a table.
 """
@@ -143,7 +143,7 @@ def _with_conversation(landing: Landing, conversation: str) -> Landing:
 def _pushed(landing: Landing, input: inputs.Pushed) -> Landing:
     """Update the landing to the branch as git has it now. A new commit needs a new check.
 
-    A new commit that is found outside a turn was pushed by someone else, and is noted as `foreign`.
+    A commit that appears outside a turn is not the agent's, and is stored as `foreign_commit`.
     """
     work = input.work
     landing = replace(landing, has_outsider=landing.has_outsider or input.has_outsider)
@@ -178,7 +178,7 @@ def _with_items(landing: Landing, items: Iterable[Item]) -> Landing:
 
 
 def _replayed(landing: Landing, input: inputs.Replayed) -> Landing:
-    """Take over the rebased commit. It is the same change, so a claim and a yes stay."""
+    """Take over the rebased commit. It is the same change, so a claim and an approval stay."""
     _expect_head(landing, input.old)
     landing = requiring_approval(landing, input.why_needs_person)
     landing = carried_over(
@@ -192,7 +192,7 @@ def _replayed(landing: Landing, input: inputs.Replayed) -> Landing:
 
 
 def _item_read(landing: Landing, input: inputs.ItemRead) -> Landing:
-    """Note how far the agent has read an item. If that was news for it, its claim ends."""
+    """Note how far the agent has read an item. A new comment or edit ends its claim."""
     items = tuple(
         replace(item, read_position=max(item.read_position, input.position))
         if item.key == input.key
@@ -207,13 +207,13 @@ def _item_read(landing: Landing, input: inputs.ItemRead) -> Landing:
 def _answered(landing: Landing, input: inputs.Answered) -> Landing:
     """Store the turn's answer, and whether it has called the work finished."""
     landing = stops.confirm_own_moves(landing, input)
-    if landing.state == "withdrawn":  # it got no `Read` inputs during the turn, so catch up
+    if landing.state == "withdrawn":  # it got no `ItemRead` during the turn, so catch up
         for item in input.items:
             landing = _item_read(
                 landing, inputs.ItemRead(item.key, item.read_position, had_updates=False)
             )
     is_decided = landing.state not in ENDED_STATES and landing.approval is not None
-    # Once a person has said yes, the agent can make a claim but not take one back.
+    # Once a person has approved, the agent can make a claim but not take one back.
     claims = {
         item.id: item.claimed_state for item in input.items if item.claimed_state or not is_decided
     }
@@ -254,7 +254,7 @@ def _answered(landing: Landing, input: inputs.Answered) -> Landing:
 
 
 def _safety_stopped(landing: Landing, input: inputs.SafetyStopped) -> Landing:
-    """Require a person's yes, because the model's provider has stopped a turn as unsafe."""
+    """Require a person's approval, because the model's provider has stopped a turn as unsafe."""
     return replace(landing, why_needs_person=sentences.FLAGGED)
 
 
@@ -326,9 +326,9 @@ def _apply_ruling(landing: Landing, input: inputs.Passed) -> Landing:
 
 
 def _failed(landing: Landing, input: inputs.Failed) -> Landing:
-    """Store a failed check, and pass it to the `mender`: the agent, the node or a person.
+    """Store a failed check, and pass it to the `fixer`: the agent, the node or a person.
 
-    The claim and a yes stay, in case the same commit passes later.
+    The claim and an approval stay, in case the same commit passes later.
     """
     check_result = input.check_result
     _expect_check(landing, check_result, in_turn=input.in_turn)
@@ -397,7 +397,8 @@ def _held(landing: Landing, input: inputs.Held) -> Landing:
 def _withdrawn(landing: Landing, input: inputs.Withdrawn) -> Landing:
     """Withdraw the work, because its items were closed or taken from the seat.
 
-    If the branch has other items too, and no lost item was claimed, it goes on without the lost.
+    If the branch has other items too, and none of the lost ones was called finished, the work goes
+    on for the others.
     """
     if landing.state in ENDED_STATES:
         return landing
@@ -411,7 +412,7 @@ def _withdrawn(landing: Landing, input: inputs.Withdrawn) -> Landing:
 
 
 def _restored(landing: Landing, input: inputs.Restored) -> Landing:
-    """Bring back passed work that was withdrawn or sent back, because a person says yes to it."""
+    """Bring back passed work that was withdrawn or sent back, because a person approves it."""
     _expect_head(landing, input.head)
     if not landing.is_restorable:
         raise Stale(f"the work is {landing.state}")

@@ -1,7 +1,7 @@
 """The texts that tell people and agents why a branch is merged or not. No I/O.
 
-No code depends on this wording. `check_result` is the result of the check. `acts` are people's
-possible objections to the merge.
+No code depends on this wording. The `acts` that a function takes are people's comments and other
+acts that may object to the merge.
 """
 
 from collections.abc import Sequence
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
 MAX_REASON_CHARS: Final = 4000
 """The most characters of a reviewer's reason."""
 MAX_COMMENT_CHARS: Final = 10_000
-"""So many characters of a person's reason fit into one comment, whatever their size in bytes."""
+"""The most characters of a person's reason in one comment. They fit whatever their encoding."""
 MAX_QUOTES_IN_NOTICE: Final = 8
-"""So many quotes fit into a notice, so the latest of each writer come first."""
+"""How many quotes fit into a notice. Each author's latest is listed first, to be among them."""
 MAX_INSTRUCTION_CHARS: Final = 2000
 """The most characters of one instruction that the agent is shown."""
 
@@ -147,7 +147,8 @@ def who_objects(acts: Sequence[Act]) -> str:
     text = f"{where}, {last.by} {done}"
     if others := [*dict.fromkeys(one.by for one in acts if one.by != last.by)]:
         text += f" Before that, {listed(others)} wrote too."
-    # A yes on a goal ends only the objections on that goal, so it helps only if all are there.
+    # An approval on a goal ends only the objections on that goal, so it helps only if all are
+    # there.
     if last.goal and all(
         one.goal == last.goal and not (one.is_from_elsewhere or one.is_cut) for one in acts
     ):
@@ -194,7 +195,7 @@ def not_quoted(landing: Landing) -> str:
 
 
 def why_unapprovable(acts: Sequence[Act], reader: str) -> str:
-    """Say why no yes of the person `reader` can end some of a review's `acts`, or return ''."""
+    """Say why `reader` cannot approve if an objection's whole text is lost. Else return ''."""
     if not (lost := [one for one in acts if one.is_cut and one.by != reader]):
         return ""
     by = lost[-1].by
@@ -209,7 +210,7 @@ def _when(acts: Act) -> str:
 
 
 def not_shown(landing: Landing, run_id: str) -> str:
-    """Return the answer to a yes whose giver may not have seen the objections, and quote them."""
+    """Return the reply to an approver who may not have seen the objections. It quotes them."""
     name = ", ".join(landing.keys) or landing.branch
     start = f"since {run_id} was asked" if run_id else "that you were not shown"
     way = "A second yes"

@@ -223,7 +223,7 @@ def _failed(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
 
 
 def _held(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
-    """Wait for a hold, such as an open question, unless a person has said yes in spite of it."""
+    """Wait for a hold, such as an open question, unless a person has approved in spite of it."""
     if snapshot.hold is None or approval_overrides(landing, snapshot.hold, on_forge=True):
         return None
     return landing if landing.state == "declined" else held(landing, snapshot.hold)
@@ -318,7 +318,7 @@ def _changes_requested(landing: Landing, snapshot: PullSnapshot) -> Landing | No
 
 
 def _awaits_answer(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
-    """Change nothing while a person has been asked, and has not said yes."""
+    """Change nothing while a person has been asked, and has not approved."""
     return landing if landing.state != "submitted" and not landing.approved_by else None
 
 
@@ -341,10 +341,11 @@ def _new_settings(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
 
 
 def _blocked_by_protection(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
-    """Wait for what the branch's protection demands. Until then, a yes could merge nothing."""
+    """Wait for what the branch's protection demands. Until then, no approval merges it."""
     if snapshot.lacks_approval:
         facts = facts_of(landing, snapshot)
-        # That review will count as the yes, so no request follows. Any doubt must be shown now.
+        # That review will approve the merge, so no request follows. Any reason why the work needs a
+        # person must be shown now.
         why = facts.why_needs_person or facts.consent.why_needs_person or facts.check_result.doubt
         what = f"an approving review. {why}" if why else "an approving review"
         return with_pull(waiting_for_person(submitted(landing), what), lacks_approval=True)
@@ -403,7 +404,7 @@ def facts_of(landing: Landing, snapshot: PullSnapshot) -> Facts:
 
 
 def blocked_by(snapshot: PullSnapshot) -> str:
-    """Say what the branch's protection needs. The text completes the words "waits for"."""
+    """Say what the branch's protection needs. The text follows "waits for"."""
     demands = " or ".join(snapshot.demands) or "an approval, a check or a resolved conversation"
     return f"the forge to allow its merge: the branch's protection needs {demands}"
 
@@ -465,10 +466,12 @@ def _with_next_step(landing: Landing, due: Due, what: str) -> Landing:
 
 
 def _unless_waived(landing: Landing, *problems: CiProblem) -> Landing | None:
-    """Ask a person whether to merge in spite of these troubles with CI.
+    """Ask a person whether to merge in spite of these problems with CI.
 
-    Return None if they have said yes to just these. The request leaves `needs_person` and the yes
-    as they were, so that `auto` can still merge if CI recovers.
+    Return None if they have already approved in spite of these very problems.
+
+    Unlike other requests, this one does not make the branch need an approval from now on. So `auto`
+    can still merge it if CI recovers.
     """
     assert landing.check is not None
     why = "; ".join(one.text for one in problems)
@@ -489,7 +492,7 @@ def _unless_waived(landing: Landing, *problems: CiProblem) -> Landing | None:
 
 
 def _send_failure_back(landing: Landing, snapshot: PullSnapshot, text: str, output: str) -> Landing:
-    """Send the failure to the agent, or ask a person if the agent cannot mend it."""
+    """Send the failure to the agent, or ask a person if the agent cannot fix it."""
     rounds = pull_of(landing).rounds
     head = head_of(landing)
     found = CheckResult(

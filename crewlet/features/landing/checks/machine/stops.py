@@ -1,8 +1,8 @@
 """Stops a merge when its item is moved back to `todo` or `doing`, or its branch is deleted.
 
-Before either, the agent may have called the work finished (`claim`), and a person may have approved
-it (`yes`). Both then no longer count, but a later approval does. If the agent calls the work
-finished again after a move, the node asks a person, even under `merge: auto`. No I/O.
+By then, the agent may have called the work finished (its claim), and a person may have approved it.
+Neither counts any more, but a later approval does. If the agent calls the work finished again after
+a move, the node asks a person, even under `merge: auto`. No I/O.
 """
 
 from msgspec.structs import replace
@@ -53,7 +53,7 @@ def confirm_own_moves(landing: Landing, input: Answered) -> Landing:
 
 
 def apply_move_back(landing: Landing, input: MovedBack) -> Landing:
-    """End the claim, and a yes from before the move. It is safe to repeat with the same move."""
+    """Clear the claim, and any approval from before the move. It is safe to repeat."""
     move = input.move
     landing = replace(landing, moves=tuple(one for one in landing.moves if one != move))
     # `by` is empty, because a stop with a name also makes later work wait for an approver.
@@ -71,8 +71,8 @@ def apply_move_back(landing: Landing, input: MovedBack) -> Landing:
         replace(landing, claimed_commit=""),
         replace(stop, by="" if move.by == landing.seat else move.by),
     )
-    # A person's move is an objection that their `automerge` can end. After an agent's, only a yes
-    # merges the work.
+    # A person's move is an objection that their `automerge` can end. After an agent's, only an
+    # approval merges the work.
     require_person = suspending_auto_merge if move.is_persons else requiring_approval
     if landing.approval is not None:
         landing = replace(
@@ -102,9 +102,9 @@ def _halt_merge(landing: Landing, move: Move) -> Landing:
 
 
 def note_deleted_branch(landing: Landing, *, is_deleted: bool) -> Landing:
-    """Note whether the branch exists. If it is newly found deleted, a new yes is needed.
+    """Note whether the branch exists. If it is newly found deleted, a new approval is needed.
 
-    Git does not say when it was deleted, so any claim or yes so far may be older.
+    Git does not say when it was deleted, so any claim or approval so far may be older.
     """
     if is_deleted and not landing.is_deleted:
         landing = replace(

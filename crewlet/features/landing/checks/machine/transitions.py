@@ -52,7 +52,7 @@ MAX_OUTDATED_REQUESTS: Final = 20
 """How many ids of replaced requests to merge a landing remembers."""
 
 MAX_ACTS: Final = 50
-"""How many yeses and stops, and how many refused commits, a landing remembers."""
+"""How many approvals and stops, and how many refused commits, a landing remembers."""
 
 MAX_QUOTED_CHARS: Final = 6000
 """How much a request quotes of all objections together."""
@@ -61,7 +61,7 @@ CUT_QUOTE_CHARS: Final = 160
 """How much it quotes of each objection that does not fit whole."""
 
 MAX_SHOWN_ACTS: Final = 2000
-"""How many ids of shown acts a landing keeps. A yes with so many is for all earlier acts."""
+"""How many shown acts a landing lists. At this limit, an approval covers all earlier acts."""
 
 
 def with_effects(landing: Landing, *effects: Effect) -> Landing:
@@ -99,7 +99,8 @@ def with_verdict(landing: Landing, check_result: CheckResult) -> Landing:
 def timestamped(landing: Landing, now: datetime) -> Landing:
     """Put the current time into a changed landing, because the rules have no clock.
 
-    It also notes when the work first passed and was first shown. A yes from before that is void.
+    It also notes when the work first passed and was first shown. An approval from before that is
+    void.
     """
     passed = landing.passed
     if passed is None and landing.work.verdict == "passed":
@@ -114,7 +115,7 @@ def timestamped(landing: Landing, now: datetime) -> Landing:
 
 
 def with_objections_shown(landing: Landing, now: datetime, read: Sequence[str] = ()) -> Landing:
-    """Note that a person has now been shown each objection that is quoted whole, and `read`."""
+    """Record as shown each objection that is quoted whole, and the acts with the ids `read`."""
     ids = (*read, *(one.id for one in landing.quoted_objections or () if not one.is_cut))
     shown = landing.act_shown_at | {id: landing.act_shown_at.get(id, now) for id in ids}
     return replace(landing, act_shown_at=dict([*shown.items()][-MAX_SHOWN_ACTS:]))
@@ -131,7 +132,7 @@ def suspending_auto_merge(landing: Landing, why: str = "") -> Landing:
 
 
 def with_act(landing: Landing, act: Act) -> Landing:
-    """Record a yes, a no or a stop. It replaces the same person's earlier one of its kind."""
+    """Record an approval, refusal or stop, in place of the same person's earlier one."""
     kind = (act.effect, act.by, act.review is None)
     others = [one for one in landing.acts if (one.effect, one.by, one.review is None) != kind]
     latest = max((act, *(one for one in landing.acts if one not in others)), key=lambda one: one.at)
@@ -146,9 +147,10 @@ def with_refusal(landing: Landing) -> Landing:
 
 
 def refused_commits(landing: Landing, consent: Consent) -> tuple[str, ...]:
-    """Return the commits that people have refused. A no is for the last one that had passed.
+    """Return the commits that people have refused.
 
-    The agent may have pushed again before the node reads that no.
+    A refusal is for the last commit that had passed when it was given. That need not be the head,
+    because the agent may have pushed again before the node reads the refusal.
     """
     passes = _passes(landing)
     refusals = (one for one in consent.acts if one.effect == "no")
@@ -179,7 +181,7 @@ def without_voided_approval(landing: Landing, consent: Consent) -> Landing:
 
 
 def with_quoted_objections(landing: Landing, objections: Sequence[Act]) -> Landing:
-    """Store the objections for a request to quote. The shortest are kept whole, while they fit."""
+    """Store the objections for a request to quote. If they do not fit, the longest are cut."""
     chosen = [replace(one, parsed=None) for one in latest_per_author(objections, MAX_QUOTED_ACTS)]
     texts = {one.id: redacted_for_storage(one.text) for one in chosen}
     shortest = sorted(texts, key=lambda id: len(texts[id]))
@@ -193,7 +195,7 @@ def with_quoted_objections(landing: Landing, objections: Sequence[Act]) -> Landi
         else replace(one, text=texts[one.id])
         for one in chosen
     )
-    # Without objections, `objections` becomes empty, but stays None if it was None.
+    # Without objections, the field becomes empty, but stays None if it was None.
     return replace(
         landing,
         quoted_objections=quotes or (landing.quoted_objections and ()),
@@ -204,7 +206,7 @@ def with_quoted_objections(landing: Landing, objections: Sequence[Act]) -> Landi
 def with_consent(landing: Landing, consent: Consent) -> Landing:
     """Apply what people have done. A request that misses one of the objections becomes outdated.
 
-    `with_current_request` then replaces that request, so that no one says yes without having seen
+    `with_current_request` then replaces that request, so that no one approves without having seen
     the objection.
     """
     new = with_quoted_objections(without_voided_approval(landing, consent), consent.objections)
@@ -282,7 +284,7 @@ def unclaimed(landing: Landing) -> Landing:
 
 
 def with_approval(landing: Landing, approval: Act) -> Landing:
-    """Store a yes. If the agent has claimed no item, the yes marks all items as done."""
+    """Store an approval. If the agent has claimed no item, the approval marks all items as done."""
     items = (
         landing.items
         if landing.claimed_states
@@ -324,7 +326,7 @@ def with_post(landing: Landing, text: str) -> Landing:
 
 
 def held(landing: Landing, hold: Hold) -> Landing:
-    """Make the work wait. Each hold but a pause is news for the agent, and ends its claim."""
+    """Make the work wait. Unless that is for a pause, the agent must call it finished again."""
     if landing.check is not None:
         landing = with_check(
             landing, landing.check.with_obstacle(f"Not merged: it waits for {hold.text}.")
@@ -337,7 +339,7 @@ def held(landing: Landing, hold: Hold) -> Landing:
 
 
 def with_lasting_request(landing: Landing, check_result: CheckResult) -> Landing:
-    """Ask a person to merge. From now on, only a yes lands this branch."""
+    """Ask a person to merge. From now on, only an approval lands this branch."""
     return requiring_approval(_with_merge_request(landing, check_result), sentences.ASKED_BEFORE)
 
 
@@ -377,7 +379,7 @@ def asking_person(
 
 
 def approved(landing: Landing, reason: str = "", *, in_turn: bool) -> Landing:
-    """Mark the work as ready for its merge. The request that got the yes is ended only then."""
+    """Mark the work as ready for its merge. The approved request stays until that merge."""
     if landing.request != landing.answered_request or landing.open_review:
         landing = with_state(landing, "approved")
     return replace(
@@ -447,7 +449,7 @@ def _shortened(landing: Landing) -> Landing:
 
 
 def with_new_work(landing: Landing, work: Work) -> Landing:
-    """Begin again with a new change, for which neither the verdict nor a yes holds."""
+    """Begin again with a new change, for which neither the verdict nor an approval holds."""
     work = replace(work, check=None)
     landing = replace(landing, passed=None, earlier_passes=_passes(landing))
     if landing.state == "merged":  # a merged landing keeps this count until now, for the report

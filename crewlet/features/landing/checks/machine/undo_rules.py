@@ -1,7 +1,8 @@
 """The rules for a revert that the node makes at a person's command, and for the work's return.
 
 A revert is a branch like any other, with an item of its own. These rules only begin its landing:
-the command is its yes, and no agent gets a failure until a person asks for that. No I/O.
+the command counts as its approval, and no agent gets a failure until a person asks for that. No
+I/O.
 """
 
 from msgspec.structs import replace
@@ -68,7 +69,7 @@ def filed(landing: Landing, input: inputs.UndoFiled) -> Landing:
 
 
 def _approve_or_ask(landing: Landing) -> Landing:
-    """Give the revert the command's yes, or ask that person what to do about its conflicts."""
+    """Approve the revert in the name of the person who ordered it, or ask about its conflicts."""
     assert landing.undo is not None
     undo = landing.undo
     if undo.conflicts:
@@ -83,7 +84,7 @@ def _approve_or_ask(landing: Landing) -> Landing:
             fixer="person",
         )
         return with_effects(with_verdict(landing, check_result), AskForHelp())
-    # The command has shown no words on the revert's own item, so any that are there still count.
+    # The command showed the person no objections, so those on the revert's item still count.
     approval = Act(effect="yes", by=undo.by, at=undo.at, commit=landing.head, shown_act_ids=())
     landing = with_approval(replace(landing, claimed_commit=landing.head), approval)
     return approved(landing, sentences.said_yes(landing), in_turn=False)

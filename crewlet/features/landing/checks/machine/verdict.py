@@ -1,4 +1,4 @@
-"""`CheckResult` is the result of checking a branch; `CheckNote` is what a turn remembers of that.
+"""`CheckResult` is the result of checking a branch, and `CheckNote` is a turn's record of it.
 
 The note is kept in the conversation's log. So a turn that continues after a crash knows what it has
 called finished, and how often the check has sent it back. No I/O.
@@ -77,7 +77,7 @@ class CheckResult(Struct, frozen=True, kw_only=True):
         return NOT_CHECKED if self.skipped and self.verdict == "passed" else self.verdict
 
     def with_obstacle(self, obstacle: str) -> CheckResult:
-        """Return the finding with this reason for not merging, in place of any earlier one."""
+        """Return the result with this reason for not merging, in place of any earlier one."""
         bare = structs.replace(self, text=self.text.removesuffix(self.obstacle).strip())
         return structs.replace(bare.with_sentence(obstacle), obstacle=obstacle)
 
@@ -87,7 +87,7 @@ class CheckResult(Struct, frozen=True, kw_only=True):
         return " ".join(self.with_obstacle("").text.replace(self.doubt, "").split())
 
     def merged(self, base_name: str, commit: str) -> CheckResult:
-        """Return the finding after its merge as `commit`, without the reasons for waiting."""
+        """Return the result after its merge as `commit`, without the reasons for waiting."""
         text = f"{self.outcome} Merged into {base_name} as {commit[:7]}.".strip()
         return structs.replace(
             self, verdict="merged", merge=commit, text=text, obstacle="", doubt="", quotes=()

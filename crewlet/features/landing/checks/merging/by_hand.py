@@ -66,7 +66,7 @@ class MergesByHand:
     def _waits(self, landing: Landing) -> bool:
         """Whether the branch waits for a decision or the end of a pause, and no turn works on it.
 
-        Any other hold means news that the agent has yet to read, so its item must not be closed.
+        With any other hold, the agent still has something to read, so its item must not be closed.
         """
         turns = self._controller.host.turns.all_of(landing.seat)
         if landing.has_pull or any(

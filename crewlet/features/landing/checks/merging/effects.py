@@ -165,7 +165,7 @@ async def _record(host: Host, landing: Landing, result: CheckResult) -> None:
 async def _update_inbox(
     store: UnfinishedStore, landing: Landing, result: CheckResult, trace: Trace
 ) -> None:
-    """List a failed check in people's inbox, or take it off once the branch is mended.
+    """List a failed check in people's inbox, or take it off once the branch is fixed.
 
     This is only for work without an item. Work on an item asks a person there instead.
     """

@@ -1,4 +1,4 @@
-"""Lists the merges that have brought an item's work to a base, and finds the change of each."""
+"""Lists the merges of an item's work, and finds what each has changed, as an undo needs."""
 
 from collections.abc import Mapping, Sequence
 

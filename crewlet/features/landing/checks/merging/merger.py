@@ -98,9 +98,10 @@ class Merger:
 
     @property
     def _has_direct_approval(self) -> bool:
-        """Whether a person's yes makes it needless to look for findings in the change.
+        """Whether a person has approved by a command or a comment, so findings do not matter.
 
-        A yes by review does not: if the review is dismissed, `auto` needs the findings.
+        An approving review does not count here. It can be dismissed, and `auto` then needs the
+        findings.
         """
         return self.landing.approval is not None and self.landing.approval.review is None
 
@@ -129,7 +130,7 @@ class Merger:
         """Check the head, and merge it if the rules allow. Return the verdict.
 
         Each verdict but a failure is stored in the landing. The caller stores a failure, because it
-        decides who must mend it. `earlier` is the last verdict, which is reused if it still holds.
+        decides who must fix it. `earlier` is the last verdict, which is reused if it still holds.
         """
         is_queued = self.landing.state == "approved" and not self._in_turn
         if not is_queued:  # check before joining the base's queue, so that a hang blocks no other
@@ -158,7 +159,7 @@ class Merger:
         is_valid = earlier and retries.is_pass_still_valid(
             earlier, tips.head, tips.base, settings, now
         )
-        # Once the yes has ended, `automerge` needs the findings that a check under it has skipped.
+        # A check after an approval skips the findings. If that approval is void now, check again.
         is_valid = is_valid and earlier and (self._has_direct_approval or not earlier.under_yes)
         if earlier and is_valid and await self._has_tested_commit(earlier):
             return earlier.with_obstacle("")
@@ -205,7 +206,7 @@ class Merger:
         )
 
     async def _undone_elsewhere(self) -> tuple[UndoneMerge, ...]:
-        """Return the latest undone merges of other items. The undo of its own item is a no."""
+        """Return the latest undone merges of other items. The undo of its own item is a refusal."""
         own = {item.id for item in self.landing.items}
         others = (one for one in await self._controller.store.undone() if one.id not in own)
         here = [one for one in others if is_same_repo(self._host, one.repo, self.landing.repo)]

@@ -1,1 +1,1 @@
-"""The talk with people: what they are asked and shown, and what they have said."""
+"""Asks people to approve work, shows it to them, and reads their comments on its items."""

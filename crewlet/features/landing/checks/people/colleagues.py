@@ -36,7 +36,7 @@ async def unsettled_questions(host: Host, landing: Landing) -> list[Channel]:
 
 
 async def missed_reply(host: Host, landing: Landing, log: LogState) -> Channel | None:
-    """Return a question whose reply the agent never saw, because the turn on it was given up.
+    """Return a question whose reply the agent never saw, because the turn for it failed.
 
     QA replies "Do not merge", the model's provider refuses that text, and the turn is abandoned.
     Dev claims the work in a later turn, from which the text is withheld. So a person must decide.

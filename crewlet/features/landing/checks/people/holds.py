@@ -104,7 +104,7 @@ class HoldFinder(TrackerReader):
         return await self._hold_for_colleague(landing) or await self.hold_on_items(landing)
 
     async def hold_on_items(self, landing: Landing) -> Hold | None:
-        """Return the first hold on a claimed item: an open question, a blocker, or unread news."""
+        """Return the first hold on a claimed item: a question, a blocker or an unread comment."""
         for landing_item in (one for one in landing.items if one.claimed_state):
             item = await self._read(SHOW, Show(key=landing_item.key))
             if hold := next(_holds_on(item, self._seat), None):
@@ -174,11 +174,12 @@ def unwanted_goal(item: Eligibility) -> DroppedGoal | None:
 
 
 def _holds_on(item: Detail, seat: str) -> Iterator[Hold]:
-    """Yield a hold for each open question of the seat, for open blockers, and for a plan's yes.
+    """Yield a hold for each open question of the seat, for blockers, and for a waiting plan.
 
-    A question stops holding once the one who was asked has commented, in any words. Another person
-    can answer only one question at a time, so their answer counts for all that the seat has put to
-    the same addressee.
+    A question stops holding once the person who was asked has written any comment.
+
+    Another person may answer in their place, but a comment can answer only one question. So such an
+    answer counts for all questions that the seat has put to the same person.
     """
     for question in (one for one in item.questions if one.by == seat):
         later = (one for one in item.comments if one.number > question.comment)

@@ -91,7 +91,7 @@ def _belongs_in_diff(landing: Landing, state: str) -> bool:
     """Whether the branch belongs in the goal's diff. `state` is that of the branch's item.
 
     A merged branch does. An unmerged one does not if its item was dropped, or if a colleague of the
-    assignee has made it on the side.
+    assignee has made it.
     """
     is_wanted = landing.state == "merged" or (state != "dropped" and not landing.is_by_non_assignee)
     return bool(landing.work.files) and is_wanted

@@ -162,7 +162,7 @@ async def wake(
 
 
 async def _record_reason(host: Host, landing: Landing, verdict: Verdict, event_id: str) -> None:
-    """Store the reason for sending an item back as words, so that a later request quotes it.
+    """Store the reason for sending work back as an objection, so that later requests quote it.
 
     Otherwise a colleague could approve the next commit without seeing "not before Friday". A reason
     in a comment or a chat is among the acts already.

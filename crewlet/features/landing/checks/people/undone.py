@@ -26,7 +26,7 @@ _BY_NODE: Final = Author(name=NODE, role=SYSTEM, turn="undo")
 async def record_undo_request(
     host: Host, targets: Sequence[Target], by: str, reason: str, revert: str
 ) -> None:
-    """Note that `by` wants these items' work out. From now on, that is a no."""
+    """Note that `by` wants these items' work out. From now on, that is a refusal."""
     author = Author(name=by, role=OPERATOR)
     for one in targets:
         await _record_step(host, author, one.key, "undo", revert, reason)

@@ -33,10 +33,10 @@ async def work_of(host: Host, item: Detail) -> list[Work]:
 
 
 async def _can_be_restored(host: Host, landing: Landing, item: Detail) -> bool:
-    """Whether a yes could bring back passed work that was withdrawn or sent back.
+    """Whether an approval could bring back passed work that was withdrawn or sent back.
 
-    `landing` may be only the item's old copy of a branch that has gone on without it. No yes merges
-    that.
+    `landing` may be only the item's old copy of a branch that has gone on without it. No approval
+    merges that.
     """
     spec = host.company().workspaces.get(landing.seat)
     if not landing.is_restorable or item.state in CLOSED or spec is None:
@@ -49,7 +49,7 @@ async def _can_be_restored(host: Host, landing: Landing, item: Detail) -> bool:
 async def delegated_work_on(host: Host, item: Detail) -> list[Work]:
     """Like `work_of`, but for work that colleagues were asked to do for the item.
 
-    A yes on the item merges none of it.
+    An approval on the item merges none of it.
     """
     store = LandingStore(host.store)
     landings = {
@@ -85,7 +85,7 @@ def view_of(host: Host, landing: Landing) -> Work:
         pull_request=landing.pull.url if landing.pull else "",
         approved=landing.state in ("approved", "submitted") and bool(landing.approved_by),
     )
-    # A yes here would not help.
+    # An approval here would not help.
     needs_forge = landing.hold is not None and landing.hold.code == "review"
     return _with_choices(host, work, is_mergeable=landing.is_mergeable and not needs_forge)
 
@@ -134,7 +134,7 @@ def as_reported(work: Work) -> Work:
 
 
 def _with_choices(host: Host, work: Work, *, is_mergeable: bool) -> Work:
-    """Set whether the seat's work is merged at all, and whether a yes could merge this now."""
+    """Set whether the seat's work is merged at all, and whether an approval merges this now."""
     spec = host.company().workspaces.get(work.seat)
     merges = spec is not None and spec.merges
     return replace(work, merges=merges, mergeable=merges and is_mergeable)

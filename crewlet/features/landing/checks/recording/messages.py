@@ -1,8 +1,8 @@
 """Decides whether a chat message objects to the work that began in its chat, or allows it.
 
-The result is a list of acts, each with who and when. "Thanks!" gives none, `crewlet approve` a yes,
-and `crewlet automerge` a yes in advance. Any other text is a possible objection (`words`), which
-makes the node ask before a merge. No I/O.
+The result is a list of acts, each with who and when. "Thanks!" gives none, `crewlet approve` an
+approval, and `crewlet automerge` an approval in advance. Any other text is a possible objection
+(`words`), which makes the node ask before a merge. No I/O.
 """
 
 from typing import Final
@@ -38,8 +38,8 @@ def person_named(company: Company, name: str) -> str:
 def acts_in(event: Event, seat: str, company: Company) -> list[Act]:
     """Return the acts for one message in the seat's mailbox.
 
-    A message can give two: "Use tabs" with the last line `crewlet automerge` gives words and
-    `automerge`. Messages of agents and bots in a chat give none.
+    A message can give two: "Use tabs" with the last line `crewlet automerge` gives a possible
+    objection and `automerge`. Messages of agents and bots in a chat give none.
     """
     if event.type in ENDS:  # a run has ended, perhaps with a person's answer or reason to refuse
         by = event.value("words_by", str, "")
@@ -70,8 +70,8 @@ def _acts_in_task(event: Event, seat: str, company: Company) -> list[Act]:
 def _acts_in_notification(event: Event, seat: str, company: Company) -> list[Act]:
     """Return the acts for a message from a vendor, such as a post in a chat.
 
-    Only an approver can give a yes. From any other person, `crewlet approve` (a "go-ahead") and
-    `crewlet automerge` count as words.
+    Only an approver can give an approval. From any other person, `crewlet approve` (a "go-ahead")
+    and `crewlet automerge` count as possible objections.
     """
     act = act_of(event, company)
     notification = event.value("notification", Notification, None)

@@ -52,7 +52,7 @@ def adding(
 
 
 async def open_among(host: Host, turn: Turn, tasks: Sequence[OpenTask]) -> tuple[OpenTask, ...]:
-    """Return `tasks` from the first one that is still open. Raises StoreUnavailable.
+    """Drop the ended tasks before the first open one. Raises StoreUnavailable.
 
     A task is open if it is this turn's, or if its turn has left a long run, an open item or an open
     question.

@@ -25,7 +25,7 @@ from crewlet.features.landing.checks.machine.landing import NEVER
 MAX_LOGGED_ACTS: Final = 200
 """How many acts are kept in one `ActLog`."""
 MAX_ACTS_PER_AUTHOR: Final = 100
-"""How many of one person's words, and of their written refusals, an `ActLog` keeps for a review.
+"""How many objections, and how many written refusals, an `ActLog` keeps of one person.
 
 It is less than MAX_LOGGED_ACTS, so that one person's flood pushes out no other's.
 """
@@ -64,12 +64,13 @@ class OpenTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The stored row of an item or a conversation: its acts, the oldest first, and its open tasks.
 
-    `trimmed` has, for each writer past MAX_ACTS_PER_AUTHOR, the time of their last act that is
-    lost. `cut_at` is set if there were more than MAX_LOGGED_ACTS: acts up to that time are lost.
-    `at` is the time from which lineage/sweep.py counts the row's age. An ordinary message does not
-    renew it, and a delayed task puts it at its due time. `began` is when the row was made.
-    `missed_until` is when the last delayed task was due that had been sent before the row began or
-    was cut.
+    - `trimmed` has the time of the last lost act of each author who exceeded MAX_ACTS_PER_AUTHOR.
+    - `cut_at` is set if there were more than MAX_LOGGED_ACTS. Acts up to that time are lost.
+    - `at` is the time from which lineage/sweep.py counts the row's age. An ordinary message does
+      not renew it, and a delayed task sets it to the task's due time.
+    - `began` is when the row was made.
+    - `missed_until` is set if a delayed task was sent before `began` or `cut_at`, so that acts from
+      its delay may be missing. It is the due time of the last such task.
     """
 
     acts: tuple[Act, ...] = field(default=(), name="marks")
@@ -88,13 +89,14 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def adding(self, *new: Act) -> ActLog:
         """Return the row with these acts added, within MAX_ACTS_PER_AUTHOR and MAX_LOGGED_ACTS.
 
-        Both the last to arrive and the last to be sent are kept. A writer's delayed tasks, which
-        arrive later, must not push out what they have written since.
+        It keeps each author's last acts by time of arrival, and also by time of sending. The two
+        differ for a delayed task. Otherwise old tasks that arrive now would push out what their
+        author has written since.
         """
         acts = sorted({*self.acts, *new}, key=lambda one: (one.at, one.effect), reverse=True)
         sent = sorted(acts, key=lambda one: one.sent_at or one.at, reverse=True)
         wanted = {*_first_of_each(acts), *_first_of_each(sent)}
-        # A repeat does not replace the first: that has decided about all that came between them.
+        # Also keep the first use of each command, since it applies to the acts before its repeats.
         wanted.update({(one.by, one.effect): one for one in acts if _is_command(one)}.values())
         kept = [one for one in acts if one in wanted]
         cut_at = kept[MAX_LOGGED_ACTS].at if len(kept) > MAX_LOGGED_ACTS else self.cut_at
@@ -107,21 +109,23 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return replace(self, acts=tuple(acts), trimmed=trimmed, cut_at=cut_at)
 
     def as_acts(self) -> tuple[Act, ...]:
-        """Return the acts, after one for each writer that stands for their lost ones."""
+        """Return the acts. For each author with lost acts, one act in front stands for those."""
         text = "(wrote more before this, which the node has not kept)"
         lost = (
             Act(effect="words", by=by, at=at, text=text, is_cut=True)
             for by, at in self.trimmed.items()
         )
-        # `crewlet refuse` stores its no twice, and a request must quote it once.
+        # `crewlet refuse` stores its refusal twice, and a request must quote it once.
         refusals = [one for one in self.acts if one.effect == "no" and _is_command(one)]
         repeated = set(refusals).difference({one.by: one for one in refusals}.values())
         return (*lost, *(one for one in self.acts if one not in repeated))
 
     def before_delayed(self, sent_at: datetime, due_at: datetime) -> ActLog:
-        """Return the row in which all that people did while a task was delayed follows that task.
+        """Mark the acts that came during a task's delay as later than that task.
 
-        If the row does not reach back to the task's sending, `missed_until` says so.
+        Ada sends a task for 18:00, and writes "stop" at 17:00. Her message must count as an
+        objection, although the task arrives after it. If the row does not reach back to the task's
+        sending, `missed_until` is set.
         """
         acts = tuple(
             replace(one, overtaken_due_at=max(due_at, one.overtaken_due_at or due_at))
@@ -143,7 +147,7 @@ def follows(act: Act, task_time: datetime) -> bool:
 
 
 def _first_of_each(acts: Iterable[Act]) -> Iterator[Act]:
-    """Yield as many of each writer's first acts as are kept of their effect."""
+    """Yield the first acts of each author and effect, up to the limit for that effect."""
     counts = Counter[tuple[str, str]]()
     for one in acts:
         counts[one.by, one.effect] += 1

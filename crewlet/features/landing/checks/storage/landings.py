@@ -1,7 +1,11 @@
-"""Stores each agent's branch on its way to a merge (a `Landing`), with indexes to find it.
+"""Stores the state of each agent's branch on its way to a merge, with indexes to find it.
 
-The indexes list the landings by seat and by item. An index entry is written before its landing, so
-a crash leaves at most an entry that readers skip.
+That state is a `Landing`: the branch's commit, its check's result, its approval and what it waits
+for. BY_BRANCH has the current one of each branch. The other tables are indexes, by seat and by
+item, and logs of merges.
+
+An index entry is written before its landing. So a crash between the two writes leaves at most an
+entry that readers skip, and never a landing that no index lists.
 """
 
 import asyncio
@@ -27,7 +31,7 @@ _EXPIRING: Final = replace(LANDINGS, age_s=MERGES.age_s)
 
 
 class UnmergedEntry(Struct, frozen=True):
-    """An index entry for work that has passed its check, and that no open item looks after.
+    """An index entry for work that has passed its check, and that belongs to no open item.
 
     - `id` is the id of the work's landing.
     - `is_left_over` means that its task has ended.
@@ -62,10 +66,10 @@ OPEN: Final = StoreTable(LANDINGS, "open.{handle}.{id}", FLAG, until="it ends", 
 BY_ITEM: Final = StoreTable(
     LANDINGS, "item.{item}.{id}", Landing, until="a purge", erasure="redact"
 )
-"""The index by item. Each entry is a copy of the landing, for when the branch leaves that item."""
+"""The index by item. Each entry is a copy of the landing, read once the branch has left."""
 
 UNMERGED: Final = StoreTable(_EXPIRING, "unmerged.{handle}.{id}", UnmergedEntry, erasure="no_text")
-"""Lists passed work that no item looks after."""
+"""Lists passed work that belongs to no open item."""
 
 DELEGATED: Final = StoreTable(_EXPIRING, "help.{name}.{id}", FLAG, erasure="no_text")
 """Lists work that a colleague has asked for on an item."""
@@ -130,11 +134,11 @@ class LandingStore:
         return [landing for landing in landings if landing is not None]
 
     async def index_requested_work(self, key: str, id: str) -> None:
-        """List the landing for `requested_work_on`, whether or not its work is ever offered."""
+        """Index a landing as work that a colleague has requested on the item `key`."""
         await DELEGATED.put(self._store, _prefix(f"asked {key}") + id, True)
 
     async def requested_work_on(self, key: str) -> list[Landing]:
-        """The landings of all that colleagues were asked for on an item. One may be repeated."""
+        """Return the landings of all work that was requested on an item, perhaps with repeats."""
         return await self.delegated_from(key) + await self.delegated_from(f"asked {key}")
 
     async def merged_since(self, since: datetime, until: datetime) -> list[Landing]:

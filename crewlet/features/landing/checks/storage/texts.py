@@ -1,7 +1,7 @@
 """Keeps the whole text of posts on a forge that their item has only in part, or not at all.
 
-Only a review shows these texts. An agent can read a request, and must not read what a triager
-wrote.
+Only `crewlet review` and the dashboard show these texts. They are kept out of a request to merge,
+because an agent can read that, and must not read the posts of people who may not push.
 """
 
 from typing import Final

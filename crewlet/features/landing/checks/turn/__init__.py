@@ -1,1 +1,1 @@
-"""An agent's turn: its branch, its claims, and the node's look at its answer."""
+"""An agent's turn: its branch, its claims, and the check after its answer."""

@@ -1,8 +1,6 @@
 """Writes the lines that the node adds to an agent's answer after a check. No I/O.
 
-The lines give the check's result, what the turn has pushed, and the next step. In the functions,
-`found` is the check's result, and `push_line` is the finished
-line about the push.
+The lines give the check's result, what the turn has pushed, and the next step.
 """
 
 from crewlet.common.wording import CHECK_FAILED, argument

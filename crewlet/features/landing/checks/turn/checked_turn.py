@@ -48,7 +48,7 @@ class CheckedTurn:
 
     async def run(self, turn: Turn) -> Outcome | Stopped:
         """Run the handler. With a check, run it again each time that its work is sent back."""
-        if not self._spec.check or state_of(turn).tool_limit:  # it could mend no failure
+        if not self._spec.check or state_of(turn).tool_limit:  # it could fix no failure
             return await self._recorded(turn)
         has_sandbox(self._spec)  # raises if the check could not run, before a model is paid
         state_of(turn).before_setup = CheckRunner(turn, self._spec).start_seat_cache

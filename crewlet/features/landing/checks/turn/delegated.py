@@ -21,7 +21,7 @@ async def choose_delegated_branch(
         return
     handle = turn.seat.handle
     task = conversation_of(turn)
-    if (item := turn.work_item) is None:  # help that is sent back has lost its item
+    if (item := turn.work_item) is None:  # work that a person has sent back no longer has its item
         landings = await controller.store.delegated_from(task)
         sent_back = (landing.branch for landing in landings if landing.seat == handle)
         state_of(turn).item_branch = next(sent_back, "")

@@ -40,7 +40,7 @@ FINISH: Final = Tool(
 def delegating_item_key(turn: Turn) -> str:
     """If the turn works on a colleague's question about an item, return its key, else ''.
 
-    Such work cannot be called finished. Only a person's yes merges it.
+    Such work cannot be called finished. Only a person's approval merges it.
     """
     item = turn.work_item or state_of(turn).helped_item
     return item.id if item is not None and item.backend == TRACKER and _was_asked(turn) else ""

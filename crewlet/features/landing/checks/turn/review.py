@@ -1,9 +1,10 @@
 """Checks the work behind one answer of an agent, and returns what goes back to the agent.
 
-It stores what the turn has called finished, and has the branch checked. A failure,
-or a reminder to call new work finished, is new input for the same turn.
+It stores what the turn has called finished (its claims), and has the branch checked. Two things can
+go back to the agent as new input for the same turn: a failed check, or a reminder to call a newer
+commit finished.
 
-`note` is what this turn remembers across a crash.
+The turn's `CheckNote` has its claims and failures so far, and survives a crash.
 """
 
 from datetime import datetime
@@ -211,7 +212,7 @@ class AnswerReview:
         for (
             key,
             progress,
-        ) in note.progress_at_claim.items():  # has the turn had news since it made the claim?
+        ) in note.progress_at_claim.items():  # has the turn read more since its claim?
             if progress != await reading_progress(self._host, self._turn, self._log, key):
                 return "lapsed"
         if note.claims:
@@ -224,7 +225,7 @@ class AnswerReview:
         return "lapsed" if landing.is_claimed and not item_of(self._turn) else "kept"
 
     async def _why_needs_person(self, tips: Tips) -> str:
-        """Return why this turn's work may be merged only by a person's yes, or ''."""
+        """Return why this turn's work may be merged only by a person's approval, or ''."""
         if not self._landing.work.files or self._landing.state == "merged":
             return ""
         if self._note.why_needs_person and not self._note.has_landing:
@@ -292,7 +293,7 @@ class AnswerReview:
     async def _must_remind(self) -> bool:
         """Whether to ask the agent to claim again, because this turn has outdated its claim.
 
-        If earlier news ended the claim, the turn's briefing has already said so.
+        If an earlier comment ended the claim, the turn's briefing has already said so.
         """
         landing = self._landing
         if landing.is_claimed or landing.approved_by or self._note.reminded or not self._can_fix:

@@ -121,7 +121,7 @@ async def verdict_on(host: Host, landing: Landing, review: AgentReview) -> Agent
 def verdict_in(comments: Sequence[CommentView], review: AgentReview) -> AgentReview | None:
     """Return the review with the verdict in these comments, or None if it is not answered.
 
-    If a person answers in their own words, anything but a plain yes counts as a no.
+    If a person answers in their own words, anything but a plain "yes" counts as a refusal.
     """
     if (question := _question(review, comments)) is None or not question.answered_in:
         return None

@@ -142,7 +142,7 @@ async def starting(
 async def _read_and_apply_consent(
     controller: LandingController, turn: Turn, landing: Landing
 ) -> None:
-    """Read what people have done, which may end a yes, and of which the agent may be told."""
+    """Read people's acts for the turn's briefing, and void an approval that they object to."""
     recorder = controller.host.find(Recorder)
     if recorder is None or (running := recorder.running.get(turn.turn_id)) is None:
         return

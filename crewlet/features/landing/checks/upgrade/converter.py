@@ -119,7 +119,7 @@ class Converter:
         )
 
     async def _is_forgotten_delegated_work(self, landing: Landing) -> bool:
-        """Whether an agent did the work for a colleague's item, and no turn will offer it."""
+        """Whether the work is for a colleague's item, and no turn will ask to merge it."""
         host = self._host
         spec = host.company().workspaces.get(landing.seat)
         is_forgotten = (

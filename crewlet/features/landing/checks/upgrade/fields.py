@@ -30,8 +30,8 @@ _WORDS_STAND: Final = re.compile(
 def upgraded(fields: dict[str, Any]) -> Landing:
     """Return the landing as this release would have stored it. Raises MsgspecError.
 
-    `fields` is its stored JSON. Release 0.4.0 had no `claim`, and kept the claim and the yes in
-    flags.
+    `fields` is its stored JSON. Release 0.4.0 had no `claim`, and kept the claim and the approval
+    in flags.
     """
     if "acts" in fields:
         return msgspec.convert(fields, Landing)
@@ -51,7 +51,7 @@ def upgraded(fields: dict[str, Any]) -> Landing:
 
 
 def _with_waivers_in_lines(fields: dict[str, Any]) -> dict[str, Any]:
-    """Give each kind of trouble a line. Commit e80f399e stored two kinds in one phrase."""
+    """Give each kind of CI problem a line. Commit e80f399e stored two kinds in one phrase."""
     changed = {}
     for name, value in fields.items():
         changed[name] = _with_waivers_in_lines(value) if isinstance(value, dict) else value
@@ -73,13 +73,15 @@ def _with_acts(landing: Landing, fields: dict[str, Any]) -> Landing:
         stop = Act(effect="stop", by=fields.get("stopped_by", ""), at=datetime.fromisoformat(at))
         landing = with_act(landing, stop)
     yes = fields.get("yes")
-    is_yes = yes and not yes.get("has_words")  # up to 0.9.1, a review with text could be a yes
+    is_yes = yes and not yes.get(
+        "has_words"
+    )  # up to 0.9.1, a review with text could be an approval
     refused = tuple(filter(None, [fields.get("refused")]))
     return replace(landing, approval=_approval(fields["yes"]) if is_yes else None, refused=refused)
 
 
 def _approval(fields: dict[str, Any]) -> Act:
-    """Return a stored yes. It names no acts, so it holds unless words have come since."""
+    """Return a stored approval. It names no acts, so only a later objection voids it."""
     is_own = fields.get("is_comment", False)
     known = {name: fields[name] for name in fields.keys() - {"is_comment"}}
     more = {"effect": "yes", "position": fields.get("heard", 0) * is_own, "is_own": is_own}
@@ -101,7 +103,7 @@ def _with_pass(landing: Landing) -> Landing:
 
 
 def _from_flags(landing: Landing, fields: dict[str, Any]) -> Landing:
-    """Derive the refusal, the claim and the yes from the flags of release 0.4.0."""
+    """Derive the refusal, the claim and the approval from the flags of release 0.4.0."""
     pull = fields.get("pull", {})
     if pull.get("head", {}).get("is_declined") or landing.send_backs:
         landing = with_act(landing, Act(effect="stop", by="", at=landing.changed_at))
@@ -122,8 +124,9 @@ def _from_flags(landing: Landing, fields: dict[str, Any]) -> Landing:
     )
     if _has_no_turn_since_its_request(landing):
         return replace(with_act(landing, yes), approval=yes)
-    # 0.4.0 kept the yes if a person then wrote "no" and the agent claimed again. The landing does
-    # not say when the yes came, so all words on its items end it. Those in a chat are not known.
+    # 0.4.0 kept the approval if a person then wrote "no" and the agent claimed again. The landing
+    # does not say when the approval came, so each objection on its items voids it. Those in a chat
+    # are not known.
     return (
         replace(landing, approval=replace(yes, at=NEVER, position=0)) if landing.items else landing
     )
@@ -140,7 +143,7 @@ def _has_no_turn_since_its_request(landing: Landing) -> bool:
 
 
 def was_overlooked(landing: Landing) -> bool:
-    """Whether passed work without an open item was put aside, but not noted as `unmerged`."""
+    """Whether passed work without an open item was put aside, with no `unmerged_commit`."""
     if (
         landing.unmerged_commit
         or landing.check is None

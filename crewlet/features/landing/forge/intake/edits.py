@@ -1,7 +1,7 @@
-"""Finds the changes of a thread that no list of the forge has, and tells its item of them.
+"""Finds edits that the forge's timeline does not list, and records them on the tracker's item.
 
-Those are a new text of the issue or of the pull request's description, and a yes that was edited or
-deleted. Each may take a yes back, so each counts as words.
+Those are a new text of the issue or of the pull request's description, and an approval that was
+edited or deleted. Each may take an approval back, so each counts as an objection.
 """
 
 from contextlib import suppress
@@ -89,13 +89,16 @@ class EditFinder:
         await context.links.change(self._item.id, lambda link: replace(link, description=new))
 
     async def _only_writers_can_edit(self, pull: Payload) -> bool:
-        """Its author can too, and anyone who may read can open a pull request for a branch."""
+        """Whether only people who may push can edit the pull request's description.
+
+        Its author can edit it too, and any reader of the repository can open a pull request.
+        """
         author = author_of(pull)
         is_own = author == await self._context.forge.me()
         return is_own or await self._context.people.access_of(author) in ("writer", "agent")
 
     async def record_changed_approvals(self) -> None:
-        """Note each yes in a comment that no longer stands as it was written."""
+        """Note each approval in a comment that no longer stands as it was written."""
         context, number = self._context, self._thread.number
         link = await context.links.of_item(self._item.id)
         lost = _edited_or_deleted(
@@ -103,7 +106,7 @@ class EditFinder:
         )
         if not lost:
             return
-        # Another reader may have copied the yes after this thread was read.
+        # Another reader may have copied the approval after this thread was read.
         lost = _edited_or_deleted(lost, await context.history(number))
         for approval in lost:
             act = Act(

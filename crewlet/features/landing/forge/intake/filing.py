@@ -63,8 +63,8 @@ class IssueFiler:
     async def expect_pull_followed(self, item: Detail) -> None:
         """Raise NotYet if the item's pull request has ended, and the item does not show that yet.
 
-        The hand-over then waits for the next poll. Otherwise the late news of the ending would
-        close the item that the hand-over has just asked for.
+        The hand-over then waits for the next poll. Otherwise the node would notice that ending
+        later, and close the item that the hand-over has just asked for.
         """
         for landing in await LandingStore(self._context.host.store).of_item(item.id):
             if landing.pull is None or not landing.is_for_forge(
@@ -168,7 +168,9 @@ class IssueFiler:
         # Each try quotes these posts anew, so a crash after this write loses none.
         await self._links.add_digests(self._address, number_of(event), digests_of(earlier))
         if item := await self._board.file(new, by, self._context.op_id(event)):
-            for one in quoted:  # the quotes are a part of the task, but a no counts however early
+            for (
+                one
+            ) in quoted:  # the quotes are a part of the task, but a refusal counts however early
                 if read_comment(fields.text(post_of(one), "body")).meaning == "no":
                     await self._context.record(one, {item.key: True})
             await self._link(event, item, issue, is_by_stranger=is_by_stranger)

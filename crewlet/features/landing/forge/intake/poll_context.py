@@ -69,7 +69,7 @@ class PollContext:
         return PostCopier(self._forges, self.forge, self.people, one, item, await self.forge.me())
 
     async def record(self, post: Delivery, keys: Mapping[str, bool]) -> None:
-        """Store the post as words on these items, or as a no where the value is true.
+        """Store the post as an objection on these items, or as a refusal where the value is true.
 
         That is for a post of which they get no copy. It counts only from a person with a role.
         """

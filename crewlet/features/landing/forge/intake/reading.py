@@ -77,7 +77,7 @@ class Intake:
                         thread = await self._context.poller.peek(issue, cursor)
                     elif await self._is_pull(number):
                         raise PostFailed("refused", "the token cannot see it among the issues")
-                    else:  # it was deleted, and so was any yes on it
+                    else:  # it was deleted, and so was any approval on it
                         thread = Thread(number, {}, [], cursor)
                     await self._apply_thread(thread)
                     await self._record_posts_if_closed(thread)

@@ -173,7 +173,7 @@ class OpenPullDriver:
     async def _merge(self) -> None:
         """Read the lineage and the pull request once more, and merge if that is still due.
 
-        The landing is locked from the last look at it until the forge has answered.
+        The landing is locked from its last check for changes until the forge has answered.
         """
         visit = self._visit
         linked_items = await visit.linked_items()

@@ -4,7 +4,7 @@ There are two queues. The fleet keeps one for each base. A forge may also have a
 own, which a pull request enters when it is merged there. This module reads the first, and takes a
 pull request out of the second.
 
-A `Visit` is one look of the node at a pull request, and `PullSnapshot` is what that look has found.
+A `Visit` is one read of a pull request with the steps that follow it.
 """
 
 from contextlib import suppress

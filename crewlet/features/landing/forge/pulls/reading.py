@@ -180,7 +180,7 @@ async def _counts_no_more(people: People, login: str, *, has_ended: bool) -> boo
 async def _approvals(people: People, landing: Landing, reviews: Sequence[Review]) -> int:
     """Count the approvals that the branch's protection may accept.
 
-    A doubtful approval is counted. That is safe: if it does not count, the forge refuses the merge.
+    An uncertain one is counted. That is safe: if it does not count, the forge refuses the merge.
     """
     logins = [one.by for one in reviews if pull_of(landing).may_count(one)]
     uncounted = ("stranger", "triager")

@@ -1,7 +1,7 @@
 """Goes on with a pull request that a person has closed and reopened.
 
 If the agent had called the work finished and nothing new was written, it needs no turn. Other work
-wakes the agent, and is followed too, so that a yes merges it.
+wakes the agent, and is followed too, so that an approval merges it.
 """
 
 from contextlib import suppress

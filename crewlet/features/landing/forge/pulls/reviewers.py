@@ -65,7 +65,7 @@ def wanted_for(
     approvers = [one.by for one in reviews if pull.may_count(one)]
     unfit = {login.casefold() for login in ("", snapshot.pull_request.author, *approvers)}
     has_unfit_objector = any(one.casefold() in unfit for one in objectors)
-    # With `needs_approver`, no review can be the yes. It takes an approver's command or comment.
+    # With `needs_approver`, no review is enough. It takes an approver's command or comment.
     needs_approver = landing.needs_approver or has_unfit_objector or pull.objections.needs_approver
     lacks_approval = landing.state == "waiting" and not (head_of(landing).waiver or needs_approver)
     if not (lacks_approval or pull.lacks_approval or (pull.merge == "off" and not reviews)):

@@ -1,4 +1,4 @@
-"""`Visit` holds what one look at a pull request needs: its landing, its items and the forge."""
+"""`Visit` holds what the node needs while it reads one pull request and acts on it."""
 
 from crewlet.features.landing.checks.machine.inputs import Input
 from crewlet.features.landing.checks.machine.landing import Landing
@@ -13,7 +13,7 @@ from crewlet.features.landing.forge.vendors.client import Forge
 
 
 class Visit:
-    """One look at a pull request. `landing` is as of the last `apply`.
+    """A pull request with its forge and items. `landing` is its state as of the last `apply`.
 
     Code that uses it may raise PostFailed, and the errors of `LandingController` and `CheckRunner`.
     """

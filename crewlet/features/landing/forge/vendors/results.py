@@ -1,7 +1,7 @@
 """Turns the CI statuses and runs of GitHub or Gitea into one result for each job. No I/O.
 
 A skipped run tested nothing, so it replaces no earlier result. Only a failure that a commit can
-mend counts as red; any other needs a person.
+fix counts as red; any other needs a person.
 """
 
 import re
