@@ -192,10 +192,14 @@ async def _compare_calls(
         during.append(await took_ms())
     await erasing
     report.add(f"{AT_ONCE} erasures at `{seat}`, s", "during", "", time.perf_counter() - began)
+    # The slowest of many calls is slower than that of 60, also without an erasure.
+    afterwards = [await took_ms() for _ in during]
     for name, figure in (("median", median), ("90th percentile", _p90), ("slowest", max)):
         subject = f"a call of `{seat}`, {name}, ms"
         report.add(subject, "usually", "", figure(usual))
         report.add(subject, "during", "", figure(during), figure(during) / figure(usual))
+        later = figure(afterwards)
+        report.add(subject, "as many calls afterwards", "", later, later / figure(usual))
 
 
 def _p90(values: list[float]) -> float:
