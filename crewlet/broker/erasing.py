@@ -1,13 +1,20 @@
 """An optional part of the broker port: finding and deleting single stored messages."""
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextvars import ContextVar
 from datetime import datetime
-from typing import Protocol, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
 from msgspec import Struct
 
 from actors.delivery import Mailbox
 from crewlet.broker.coordination.store import Bucket, Entry
+
+READS_SINGLY: Final = ContextVar("reads_singly", default=False)
+"""While true, a listing of rows or a read of events sends one request at a time.
+
+It then takes longer, and each request of a turn waits behind at most one of them.
+"""
 
 
 @runtime_checkable

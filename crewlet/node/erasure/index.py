@@ -25,6 +25,7 @@ from crewlet.broker.erasing import Extent, FollowsLogs, SupportsErasure
 from crewlet.broker.port import CompanyBroker
 from crewlet.errors import StoreUnavailable
 from crewlet.framework.erasure import ByEvents, TableIndex
+from crewlet.node.erasure.pace import cooperatively
 from crewlet.storage.event_store.scope import mentions_in
 from crewlet.storage.name_index import NameIndex, Ref, number_of
 
@@ -66,6 +67,7 @@ class Index:
         self._file = NameIndex(folder and folder / FILE)
         self._lock = asyncio.Lock()
         self._first_event: int | None = None  # None while the file may lack entries
+        self._last_event = 0
         by_bucket = defaultdict(list)
         for one in self.tables:
             by_bucket[one.table.bucket].append(one)
@@ -88,6 +90,11 @@ class Index:
             except StoreUnavailable:  # such as after the index was emptied
                 await self._follow_all(on_page)
 
+    async def is_behind_events(self) -> bool:
+        """Whether the broker has stored an event since the last `catch_up`, or none has ended."""
+        events, _ = await self._extent(None, Extent())
+        return self._first_event is None or events.last != self._last_event
+
     async def _follow_all(self, on_page: OnPage | None) -> None:
         cursors = await self._file.cursors()
         for name in cursors.keys() - {EVENTS, *self._logs}:
@@ -96,7 +103,7 @@ class Index:
         events = await self._follow(EVENTS, None, cursors.get(EVENTS), on_page)
         for name, tables in self._logs.items():
             await self._follow(name, tables[0].table.bucket, cursors.get(name), on_page)
-        self._first_event = events.first
+        self._first_event, self._last_event = events.first, events.last
 
     async def prune(self) -> None:
         """Delete entries whose events or rows are gone."""
@@ -180,8 +187,11 @@ class Index:
         async for page in self._broker.events_after(after):
             if page:
                 self.read += len(page)
-                events = ((at, one.names) for at, body in page if (one := mentions_in(body)))
-                yield page[-1][0], [(number_of(n), at) for at, names in events for n in names if n]
+                entries: list[tuple[int, Ref]] = []
+                async for at, body in cooperatively(page):
+                    if event := mentions_in(body):
+                        entries += [(number_of(name), at) for name in event.names if name]
+                yield page[-1][0], entries
 
     async def _row_pages(self, name: str, after: int, last: int) -> AsyncIterator[_Page]:
         indexes = self._logs[name]
@@ -190,7 +200,7 @@ class Index:
             entries: list[tuple[int, Ref]] = []
             by_events: list[tuple[int, str]] = []
             for number, index in enumerate(indexes):
-                for entry in page:
+                async for entry in cooperatively(page):
                     if entry.gone or (key := index.table.key_in(entry.key)) is None:
                         continue
                     ref = f"{number} {index.key_of(key)}"

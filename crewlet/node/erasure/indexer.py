@@ -89,6 +89,8 @@ class Indexer:
             return
         self._count_at_last_index, self._indexed_s = health.written, now_s
         await self._record.index_mentions()
-        if isinstance(tasks.broker, FollowsLogs) and await self.leader() == tasks.node_id:
+        leads = isinstance(tasks.broker, FollowsLogs) and await self.leader() == tasks.node_id
+        # Without events there were no turns, so an idle fleet spares the requests for each table.
+        if leads and await self.index().is_behind_events():
             await self.index().catch_up()
         await self.prune_if_due()

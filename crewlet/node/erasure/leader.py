@@ -87,7 +87,8 @@ class Leader:
 
     async def _advance_or_isolate(self, group: _Surveyed, led_count: int) -> None:
         try:
-            await self._advance(group, led_count)
+            async with self._host.pace.step():
+                await self._advance(group, led_count)
         except Exception:
             self._failed.update(one.row.key for one, _ in group if one.row.key in self._surveys)
             raise

@@ -63,8 +63,13 @@ async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> s
     `by` names the caller. An empty `handle` means the conversation at every seat. If an erasure of
     this conversation is not done yet, that one starts over and keeps its id.
     """
-    store = host.tasks.store
     _broker_of(host)
+    async with host.pace.step_alone():
+        return await _store_request(host, handle, conversation, by)
+
+
+async def _store_request(host: ErasureHost, handle: str, conversation: str, by: str) -> str:
+    store = host.tasks.store
     survey = Survey(host, Scope(handle, conversation, host.tasks.clock.now()))
     await survey.find_waiting()
     key = key_of(handle, conversation)

@@ -198,9 +198,9 @@ class Erasures:
         This reads the store, because a node that has restarted may not have the seat yet.
         """
         tasks = self.host.tasks
-        runs = await RUNS.values(tasks.store) if row.held else ()
-        held = {handle for handle in row.held if tasks.company().seat(handle)}
-        programs = (run for run in runs if run.handle in held and self._is_other_program(run))
+        held = [handle for handle in row.held if tasks.company().seat(handle)]
+        runs = [run for handle in held for run in await RUNS.values(tasks.store, f"{handle}.")]
+        programs = filter(self._is_other_program, runs)
         return any(run.node in alive or _is_awaited(run, tasks.clock.now()) for run in programs)
 
     def has_erased(self, turn_completed: Event) -> bool:

@@ -13,13 +13,14 @@ from typing import Final
 from msgspec import structs
 
 from crewlet.broker.coordination.table import Row
+from crewlet.events import Event, encode
 from crewlet.events.ids import is_named, tasks_among
 from crewlet.events.redaction import ERASED
 from crewlet.framework import unfinished
 from crewlet.framework.erasure import Eraser, TableIndex
 from crewlet.node import timer_rows
 from crewlet.node.erasure.pace import Pace
-from crewlet.node.erasure.survey import has_run
+from crewlet.node.erasure.survey import RUNS_BY_ORIGIN, has_run
 from crewlet.node.tasks import rows as task_rows
 from crewlet.node.tasks.answers import Answers
 from crewlet.node.tasks.ending import TaskEnder
@@ -50,7 +51,15 @@ async def _messages_of(row: Row[Inquiry]) -> Iterable[str]:
     return row.value.messages
 
 
+async def _names_in_event(row: Row[Event]) -> Iterable[str]:
+    event = mentions_in(encode(row.value))
+    return event.names if event else ()
+
+
 INQUIRIES: Final = TableIndex("messages", inquiries.ROWS, _messages_of)
+
+UNSENT: Final = TableIndex("turns", reflect_outbox.EVENTS, _names_in_event)
+"""A listing of this table would read a tombstone for each agent's turn of the last day."""
 
 
 class TaskEraser(Eraser):
@@ -130,6 +139,7 @@ class TurnEraser(Eraser):
     """Deletes what turns have left for later: runs, notes, reflections and reports of failures."""
 
     tables = (RUNS, EARLY, NOTES, reflect_outbox.EVENTS, unfinished.TALLIES, unfinished.STARTS)
+    indexes = (RUNS_BY_ORIGIN, UNSENT)
 
     def __init__(self, host: TaskHost, outages: ProviderHealth, pace: Pace) -> None:
         self._pace = pace
@@ -139,7 +149,7 @@ class TurnEraser(Eraser):
 
     async def erase(self, scope: Scope) -> None:
         store = self._store
-        for run in await RUNS.rows(store):
+        for run in await RUNS_BY_ORIGIN.rows_of(store, scope):
             if has_run(scope, run.value):
                 await RUNS.delete(store, run.key)
         for handle in scope.seats:
@@ -148,10 +158,11 @@ class TurnEraser(Eraser):
                 handle,
                 lambda notes: [one for one in notes if scope.messages.isdisjoint(one.messages)],
             )
-            for entry in await store.list(reflect_outbox.UNSENT, f"{handle}."):
-                if (event := mentions_in(entry.value)) and scope.covers(event):
-                    await reflect_outbox.EVENTS.discard(store, entry.key, entry.revision)
             await unfinished.UnfinishedStore(store).erase_turns(handle, scope.turns)
+        for key in sorted(UNSENT.keys_in(scope)):
+            entry = await store.get(reflect_outbox.UNSENT, key)  # also one that does not decode
+            if entry and (event := mentions_in(entry.value)) and scope.covers(event):
+                await reflect_outbox.EVENTS.discard(store, key, entry.revision)
         await _for_each(
             self._pace, unfinished.UnfinishedStore(store).erase_start, scope.of("trace")
         )

@@ -12,8 +12,10 @@ kind `open` if it was unfinished when it was found.
 """
 
 from collections.abc import AsyncIterator, Iterable, Sequence
+from typing import Any, Final
 
 from crewlet import topics
+from crewlet.broker.coordination.table import Row
 from crewlet.broker.dead_letter_reads import letters_after
 from crewlet.broker.erasing import SupportsErasure
 from crewlet.broker.port import DeadLetter
@@ -23,16 +25,20 @@ from crewlet.events import encode, types
 from crewlet.events.bodies import LessonChanged
 from crewlet.events.ids import is_named
 from crewlet.framework.domains.written_by import published_by
-from crewlet.framework.erasure import parts_of_question
+from crewlet.framework.erasure import TableIndex, parts_of_question
 from crewlet.node import timer_rows
 from crewlet.node.erasure.host import ErasureHost
 from crewlet.node.erasure.index import OnPage
+from crewlet.node.erasure.pace import cooperatively
 from crewlet.node.erasure.work import Work, WorkRows
 from crewlet.node.tasks.open_work import messages_in
 from crewlet.storage.event_store.scope import Mentions, Part, Scope, lesson_part, mentions_in
 from crewlet.turns.context import log_of_event
 from crewlet.turns.runs.state_machine import Run
 from crewlet.turns.runs.store import ROWS as RUNS
+
+type _Events = dict[int, Mentions | None]
+"""The events that were read, by position; None for one that is gone."""
 
 
 def serves(scope: Scope, seat: str, message: Mentions) -> bool:
@@ -46,6 +52,15 @@ def has_run(scope: Scope, run: Run) -> bool:
     origin = run.origin
     is_own = scope.is_own(run.handle, origin.conversation_identity) or scope.is_root(origin.root)
     return is_own or origin.turn_id in scope.turns
+
+
+async def _names_in_run(row: Row[Run]) -> Iterable[str]:
+    origin = row.value.origin
+    return origin.conversation_identity, origin.root.partition("/")[2], origin.turn_id
+
+
+RUNS_BY_ORIGIN: Final = TableIndex("origins", RUNS, _names_in_run)
+"""A listing of the runs would read a tombstone for each run and wait of the last eight days."""
 
 
 async def _waiting(host: ErasureHost, handle: str) -> AsyncIterator[Mentions]:
@@ -69,7 +84,7 @@ class Survey:
         self.events: list[int] = []
         self.searched = 0
         self.pages: tuple[str, ...] = ()
-        self.candidates: dict[int, Mentions | None] = {}
+        self.candidates: _Events = {}
         self.unknown = 0
         self.work = WorkRows(host.tasks.store)
         self._host = host
@@ -111,10 +126,10 @@ class Survey:
                 run.handle, origin.conversation_identity, origin.triggers, is_open=not run.told
             )
 
-    def add_events(self) -> None:
+    async def add_events(self) -> None:
         """Add what the candidates name, in the order in which they were stored."""
-        events = sorted(self.candidates.items())
-        self.events = [at for at, one in events if one is not None and self._collect(one)]
+        events = cooperatively(sorted(self.candidates.items()))
+        self.events = [at async for at, one in events if one is not None and self._collect(one)]
 
     def add_work(self, found: Sequence[Work]) -> None:
         """Add the conversation's part of this work. Call it after `add_events`."""
@@ -225,12 +240,11 @@ class Search:
     async def find(self, surveys: Sequence[Survey], on_page: OnPage | None = None) -> None:
         """Find each survey's turns, and their runs, questions and waiting messages."""
         host = self._host
-        runs = await RUNS.values(host.tasks.store)
         await self._catch_up(surveys, on_page)
+        events: _Events = {}
         for survey in surveys:
-            survey.add_runs(runs)
             async with host.pace.step():
-                await self._follow(survey, with_rows=True)
+                await self._follow(survey, events, with_rows=True)
         scopes = [survey.scope for survey in surveys]
         for eraser in host.erasers():
             for scope, parts in zip(scopes, await eraser.find_together(scopes), strict=True):
@@ -244,8 +258,10 @@ class Search:
     async def find_events(self, surveys: Sequence[Survey]) -> None:
         """Give each survey the events that were stored since its last search."""
         await self._catch_up(surveys, None)
+        events: _Events = {}
         for survey in surveys:
-            await self._follow(survey, with_rows=False)
+            async with self._host.pace.step():
+                await self._follow(survey, events, with_rows=False)
 
     async def _catch_up(self, surveys: Sequence[Survey], on_page: OnPage | None) -> None:
         before = self._index.read
@@ -261,18 +277,30 @@ class Search:
         await self._index.catch_up(count)
         await self._host.indexer.prune_if_due()
 
-    async def _follow(self, survey: Survey, *, with_rows: bool) -> None:
-        """Read what mentions the scope's names, until that adds no further name."""
+    async def _follow(self, survey: Survey, events: _Events, *, with_rows: bool) -> None:
+        """Read what mentions the scope's names, until that adds no further name.
+
+        The surveys of one search share `events`, because an event may name the lessons of them all.
+        """
         scope, index = survey.scope, self._index
         known = 0
         while known < len(scope.names):
             known = len(scope.names)
             new = sorted(await index.events(scope.names) - survey.candidates.keys())
-            bodies = await self._broker.events_at(new)
-            survey.candidates |= {at: mentions_in(bodies.get(at, b"")) for at in new}
+            unread = [at for at in new if at not in events]
+            bodies = await self._broker.events_at(unread)
+            events |= {at: mentions_in(bodies.get(at, b"")) async for at in cooperatively(unread)}
+            survey.candidates |= {at: events[at] for at in new}
             survey.searched += len(new)
-            survey.add_events()
             if with_rows:
-                for one in index.tables:
-                    scope.rows[one.name] = await index.keys(one, {*one.names_of(scope)})
+                await self._find_rows(scope, [RUNS_BY_ORIGIN])
+                runs = await RUNS_BY_ORIGIN.rows_of(self._host.tasks.store, scope)
+                survey.add_runs(row.value for row in runs)
+            await survey.add_events()
+            if with_rows:
+                await self._find_rows(scope, index.tables)
                 survey.add_work(await survey.work.read(scope))
+
+    async def _find_rows(self, scope: Scope, tables: Iterable[TableIndex[Any]]) -> None:
+        for one in tables:
+            scope.rows[one.name] = await self._index.keys(one, {*one.names_of(scope)})

@@ -126,7 +126,7 @@ def purged_attachments_stay_for_a_day(patch: Patches) -> None:
 
 @TIER.fault(
     "tests/node/erasure/test_pace.py::"
-    "test_a_busy_node_erases_one_task_at_a_time_and_pauses[True-1-0.7]",
+    "test_a_busy_node_erases_one_task_at_a_time_and_pauses[0-1-0.7]",
     lines=(4103,),
 )
 def an_erasure_never_gives_way(patch: Patches) -> None:

@@ -8,13 +8,18 @@ import pytest
 
 from crewlet import Node
 from crewlet.broker.jetstream.packs.format import POSITIONS_PER_MESSAGE
+from crewlet.broker.jetstream.wire.api import Api
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
 from crewlet.node.erasure.index import FILE
 from crewlet.storage import name_index
 from crewlet.storage.name_index import NameIndex
+from crewlet.turns.runs.state_machine import Origin, Run
+from crewlet.turns.runs.store import ROWS as RUNS
+from crewlet.turns.settling import reflect_outbox
 from tests.broker.test_state_logs import until
 from tests.node.erasure import traces
+from tests.node.erasure.desk import play
 from tests.node.erasure.test_without_events import drop_events
 from tests.node.erasure.traces import MARK
 
@@ -65,6 +70,52 @@ def test_it_reads_only_its_own_events_and_rows_also_after_a_restart_and_without_
 
 
 @pytest.mark.real
+@pytest.mark.quick
+@pytest.mark.certifies(3955)
+def test_it_reads_no_tombstone_that_other_turns_and_runs_have_left(tmp_path, monkeypatch):
+    message = Api.message
+    read = []
+
+    async def noted(api, stream, question, *args):
+        read.append(question.get("last_by_subj", ""))
+        return await message(api, stream, question, *args)
+
+    async def test(desk):
+        for name in ("ada", "bob", "carl"):
+            await desk.node.request("lead", "Hi.", conversation=name)
+        store = desk.node.broker.store
+        origin = Origin(turn_id="turn", conversation_identity="chat:bob")
+        run = Run(handle="code", run_id="ended", origin=origin, opened_at=desk.node.clock.now())
+        await RUNS.put(store, "code.ended", run)
+        await RUNS.delete(store, "code.ended")
+        assert len(await store.names(reflect_outbox.UNSENT, "lead.")) == 3
+        monkeypatch.setattr(Api, "message", noted)
+        assert (await desk.node.erase("lead", "ada")).state == "done"
+        assert len({one for one in read if ".unsent." in one}) <= 1
+        assert not any("runs.code." in one for one in read)
+
+    play(test, "jetstream", tmp_path)
+
+
+@pytest.mark.certifies(3375)
+def test_a_finished_turn_that_was_not_sent_to_its_reflection_goes(monkeypatch):
+    async def leaves_the_row(*args):
+        return True
+
+    async def test(desk):
+        await desk.node.request("lead", MARK, conversation="ada")
+        await desk.node.request("lead", "I am Bob.", conversation="bob")
+        store = desk.node.broker.store
+        assert len(await reflect_outbox.EVENTS.rows(store)) == 2
+        assert (await desk.node.erase("lead", "ada")).state == "done"
+        assert await traces.in_broker(desk.node.broker) == []
+        assert len(await reflect_outbox.EVENTS.rows(store)) == 1
+
+    monkeypatch.setattr(reflect_outbox, "_publish", leaves_the_row)
+    play(test)
+
+
+@pytest.mark.real
 @pytest.mark.certifies(4100)
 def test_an_index_that_is_ahead_of_a_restored_broker_or_damaged_is_built_again(tmp_path):
     data, saved = tmp_path / "data", tmp_path / "saved"
@@ -108,6 +159,7 @@ def test_pruning_keeps_the_entries_of_all_that_the_broker_has(tmp_path, monkeypa
             (*_, last) = sorted(await index.events(["chat:old"]))
             await drop_events(node.broker)
             await node.request("code", MARK, conversation="ada")
+            assert await index.is_behind_events()
             await index.catch_up()
             await index.prune()
             assert await index.events(["chat:old"]) == set()

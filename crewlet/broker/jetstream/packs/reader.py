@@ -10,6 +10,7 @@ from itertools import batched
 from typing import Final
 
 from crewlet import topics
+from crewlet.broker.erasing import READS_SINGLY
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.erasure import MAX_CONCURRENT_DELETES
 from crewlet.broker.jetstream.packs.format import (
@@ -82,7 +83,7 @@ class EventReader:
         found: dict[int, bytes] = {}
         for some in batched(
             sorted({one // POSITIONS_PER_MESSAGE for one in wanted}),
-            MAX_CONCURRENT_DELETES,
+            1 if READS_SINGLY.get() else MAX_CONCURRENT_DELETES,
             strict=False,
         ):
             for events in await asyncio.gather(*map(self._events_of, some)):
