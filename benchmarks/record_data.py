@@ -42,8 +42,8 @@ CREATE TEMP TABLE turns AS WITH RECURSIVE c(n) AS (SELECT 0 UNION ALL SELECT n +
 INSERT INTO event SELECT NULL, :start + (n * 5 + k) * :gap, {_UUID}, type, category, seat,
   iif(k = 0, 'github', NULL), seat, trace, randomblob(8), randomblob(8), iif(k > 0, turn, NULL),
   iif(k IN (2, 3), NULL, 'github:' || item), 'node-1', k = 4 AND n % 100 = 0,
-  seat || ': ' || replace(type, '_', ' ') || ' for ' || item, iif(k = 1, 'github ' || item, NULL)
-  FROM turns CROSS JOIN kind;
+  seat || ': ' || replace(type, '_', ' ') || ' for ' || item, iif(k = 1, 'github ' || item, NULL),
+  NULL FROM turns CROSS JOIN kind;
 INSERT INTO body SELECT no, CAST(printf('{{"id":"%s","type":"%s",%s"text":"%.*c"}}', id, type,
   '"timestamp":"2026-01-01T00:00:00Z",', {BODY_BYTES - 125}, 'a') AS BLOB) FROM event;
 INSERT INTO origin VALUES ('node-1');

@@ -1,5 +1,6 @@
 """The steps of the migration to the current storage format, in the order in which they run."""
 
+from pathlib import Path
 from typing import Final
 
 from crewlet.agents.conversation import upgrade as agents
@@ -9,6 +10,7 @@ from crewlet.broker.upgrade import Step
 from crewlet.node.features import FEATURE_STEPS
 from crewlet.node.revisions.upgrade import REPLACE_SANDBOX_AUTO
 from crewlet.node.tasks.upgrade import ages, timers
+from crewlet.storage.event_store.upgrade import convert_day_files
 
 STEPS: Final[tuple[Step, ...]] = (
     timers.REMOVE_RETURNED,  # first, because it concludes from the rows that have expired
@@ -19,3 +21,8 @@ STEPS: Final[tuple[Step, ...]] = (
     REPLACE_SANDBOX_AUTO,  # before the steps that parse the active revision
     *FEATURE_STEPS,
 )
+
+
+def convert_files(data: Path) -> None:
+    """Convert what this node alone stores. Each node does so, after the fleet's steps."""
+    convert_day_files(data)

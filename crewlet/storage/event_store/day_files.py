@@ -179,5 +179,5 @@ def _has_tables(db: apsw.Connection) -> bool:
     """Whether the file has been set up. Raises OSError if it has an unknown format."""
     version = db.pragma("user_version")
     if version not in (0, VERSION):
-        raise OSError(f"it has format {version}, which a newer version of crewlet wrote")
+        raise OSError(f"it has format {version}, and this version of crewlet reads {VERSION}")
     return bool(version)

@@ -66,15 +66,13 @@ _OF_TYPE: Final = (
     "FROM event INDEXED BY by_type WHERE type = :type AND at >= :since AND at < :until"
 )
 _DELIVERED: Final = f"""
-SELECT coalesce(source, ''), iif(summary LIKE '% woke no seat', 'quiet', 'woke'), '', count(*),
-  max(at) {_OF_TYPE} GROUP BY 1, 2"""
+SELECT coalesce(source, ''), outcome, '', count(*), max(at) {_OF_TYPE} GROUP BY 1, 2"""
 """For each source: the deliveries that woke a seat, and those that woke none."""
 
 _SKIPPED: Final = f"""
-SELECT source, 'dropped', substr(rest, 1, instr(rest, ': ') - 1), count(*) FROM (
-  SELECT source, substr(summary, instr(summary, ': ') + 2) || ': ' AS rest {_OF_TYPE}
-) WHERE source IS NOT NULL GROUP BY 1, 3"""
-"""For each source and reason: the skipped notifications. The reason follows the first `: `."""
+SELECT source, 'dropped', coalesce(outcome, ''), count(*) {_OF_TYPE} AND source IS NOT NULL
+GROUP BY 1, 3"""
+"""For each source and reason: the skipped notifications."""
 
 _MERGED: Final = f"SELECT {_WITH_BODY} {_OF_TYPE}"
 
@@ -355,11 +353,7 @@ class Reader:
         return [Bucket(one * step, counts[one], failures[one]) for one in sorted(counts)]
 
     def deliveries(self, since: int, until: int) -> list[Tally]:
-        """Count each source's deliveries, skipped notifications and merged notifications.
-
-        The first two are counted from their summaries, to avoid reading bodies that contain a
-        webhook's payload.
-        """
+        """Count each source's deliveries, skipped notifications and merged notifications."""
         values = {"since": since, "until": until}
         tallies: list[Tally] = []
         for day in self._days_between(since, until - 1):

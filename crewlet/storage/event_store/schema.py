@@ -12,7 +12,7 @@ from crewlet.events.bodies import WorkItem
 from crewlet.events.phases import Round, Spend
 from crewlet.storage.event_store.rows import EventRow, StoredEvent, micros, moment, row_of
 
-VERSION: Final = 1
+VERSION: Final = 2
 MINUTE: Final = 60_000_000
 HOUR: Final = 60 * MINUTE
 DAY: Final = 24 * HOUR
@@ -33,7 +33,8 @@ TABLES: Final = f"""
 CREATE TABLE event (
   no INTEGER PRIMARY KEY, at INTEGER NOT NULL, id TEXT NOT NULL, type TEXT NOT NULL,
   category TEXT NOT NULL, seat TEXT, source TEXT, actor TEXT, trace BLOB, span BLOB, parent BLOB,
-  turn TEXT, conversation TEXT, node TEXT, failed INTEGER NOT NULL, summary TEXT, item TEXT);
+  turn TEXT, conversation TEXT, node TEXT, failed INTEGER NOT NULL, summary TEXT, item TEXT,
+  outcome TEXT);
 CREATE TABLE body (no INTEGER PRIMARY KEY, json BLOB NOT NULL);
 CREATE UNIQUE INDEX by_time ON event(at, id);
 CREATE INDEX by_id ON event(substr(id, 1, 8));
@@ -75,6 +76,7 @@ class Entry(Struct, frozen=True, gc=False):
     body: bytes
     work_item: str = ""
     spend: tuple[tuple[str, Spend], ...] = ()
+    outcome: str = ""
 
 
 def entry_of(event: Event, body: bytes) -> Entry | None:
@@ -95,7 +97,15 @@ def entry_of(event: Event, body: bytes) -> Entry | None:
         _compressed(body) if len(body) > COMPRESS_ABOVE else body,
         str(item or ""),
         tuple((model, Spend.of(rounds)) for model, rounds in spend.items()),
+        _outcome_of(event),
     )
+
+
+def _outcome_of(event: Event) -> str:
+    """Return what became of a delivery, so that a count reads no body with a webhook's payload."""
+    if event.type == types.INBOUND_DELIVERY:
+        return "woke" if event.value("woken", tuple[str, ...], ()) else "quiet"
+    return event.value("reason", str, "") if event.type == types.NOTIFICATION_SKIPPED else ""
 
 
 def _compressed(body: bytes) -> bytes:
@@ -114,7 +124,7 @@ def _unpacked(value: bytes | str | None) -> str:
 
 
 def columns_of(entry: Entry) -> tuple[Any, ...]:
-    """Return the values of COLUMNS and of `item`. Empty text is NULL, which no index lists."""
+    """Return the values of COLUMNS, `item` and `outcome`. Empty text is NULL, and in no index."""
     row = entry.row
     return (
         entry.at,
@@ -133,6 +143,7 @@ def columns_of(entry: Entry) -> tuple[Any, ...]:
         int(row.failed),
         row.summary,
         entry.work_item or None,
+        entry.outcome or None,
     )
 
 
