@@ -481,7 +481,12 @@ def killed_at(number, monkeypatch):
         await desk.until(lambda: is_clean(desk))
         await desk.verb("seat.resume", handle="code")
         before = list(desk.started)
+        await asyncio.sleep(60)
+        # The delay and the broker's ack window end while no node runs, which costs no CPU time.
+        await desk.nodes.pop("n2").stop()
         await asyncio.sleep(3700)
+        node = await desk.start("n2")
+        await asyncio.sleep(60)
         for id in (*OPEN, *ENDED):
             assert (await node.status("code", id)).reason == "erased", (number, id)
         assert desk.started == before and await stored(desk) == []
