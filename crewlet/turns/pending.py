@@ -146,6 +146,9 @@ class ErasureGate(Protocol):
 
     def hold(self, work: PendingTurn) -> Outcome | None: ...
 
+    def has_refused_log(self, work: PendingTurn) -> bool:
+        """Whether the turn could not start its log with another one, which an erasure changes."""
+
     def has_erased(self, turn_completed: Event) -> bool: ...
 
 

@@ -141,6 +141,10 @@ class Erasures:
         self._set_aside.add(handle, messages, self.host.tasks.clock.monotonic())
         return FreeNak(BEING_ERASED, delay_s=SET_ASIDE_S)
 
+    def has_refused_log(self, work: PendingTurn) -> bool:
+        conversation = work.messages[0].conversation if work.messages else ""
+        return self._transcripts.awaited_by(work.seat.handle, conversation) is not None
+
     def holding(self, handle: str, messages: Sequence[ReceivedMessage]) -> Progress | None:
         """Return the erasure that these messages of one conversation wait for, if any."""
         blocker = self._blocking_erasure(handle, messages)
@@ -158,6 +162,10 @@ class Erasures:
         for one in erasures:
             if any(serves(one.scope, handle, message) for message in mentioned):
                 return one
+        if awaited := self._transcripts.awaited_by(handle, messages[0].conversation):
+            for one in erasures:
+                if awaited in _log_keys(one.scope):
+                    return one
         for one in (one for one in erasures if handle in one.row.held):
             if self._holds_seat(one, handle):
                 return one

@@ -9,6 +9,7 @@ from crewlet.agents.models.scripted import standing_in
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import NodeIdentity, NodeSettings, parse_company
 from crewlet.testing import Step
+from tests.broker.cluster import Cluster, client_of
 from tests.broker.real import serving
 from tests.node.callers.office import Office, ask, reply
 from tests.node.erasure import traces
@@ -162,9 +163,10 @@ class Desk(Office):
 
 
 def play(test, broker="memory", folder=None, ids=("n1",), seed=0):
-    async def on(client, folder):
+    async def on(client, folder, cluster=None):
         global desk
         desk = Desk(client, folder)
+        desk.cluster = cluster
         with standing_in(desk):
             async with desk.stack:
                 for id in ids:
@@ -184,7 +186,15 @@ def play(test, broker="memory", folder=None, ids=("n1",), seed=0):
         async with serving(folder / "broker") as real:
             await on(real.client, folder)
 
+    async def on_cluster():
+        cluster = Cluster(folder / "cluster")
+        await cluster.start()
+        try:
+            await on(lambda id: client_of(cluster.servers[ids.index(id)], id), folder, cluster)
+        finally:
+            await cluster.stop()
+
     if broker == "memory":
         run_virtual(lambda: on(MemoryBroker().client, None), seed=seed)
     else:
-        asyncio.run(on_server())
+        asyncio.run(on_cluster() if broker == "cluster" else on_server())

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from crewlet.agents.conversation.memory import handover
 from crewlet.agents.conversation.transcripts.transcript import Transcript
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.features.knowledge.learning import episodes, in_turn
@@ -73,6 +74,85 @@ def test_a_new_conversation_is_answered_without_the_lesson_while_a_reader_waits(
         assert await stored(desk) == []
 
     play(test, ids=("n1", "n2"))
+
+
+@pytest.mark.certifies(3952)
+def test_a_held_conversation_keeps_its_order_when_its_seat_moves(until_go):
+    async def test(desk):
+        node = desk.node
+        await node.request("code", f"plain {MARK}", conversation="ada")
+        assert (await node.erase("code", "ada", within_s=2)).state == "running"
+        for number in range(8):
+            await node.send("code", f"plain {number}", conversation="ada", id=str(number))
+            await asyncio.sleep(0.3)
+            if number == 3:
+                (other,) = desk.nodes.keys() - {node.fleet.owner_of("code")}
+                await desk.verb("seat.move", handle="code", node=other)
+                await node.request("code", "bob", conversation="bob", timeout_s=10)
+                assert node.fleet.owner_of("code") == other
+                desk.go.set()
+        await desk.reaches("code", "7", "done")
+        assert desk.started[1:] == ["bob", *(f"plain {number}" for number in range(8))]
+
+    play(test, ids=("n1", "n2"))
+
+
+@pytest.fixture
+def pull_continues_bob(monkeypatch):
+    """The log of `pull` begins with that of `bob`, as a pull request's with that of its issue."""
+
+    async def maker(logs, turn, conversation):
+        return "chat:bob" if conversation == "chat:pull" else ""
+
+    monkeypatch.setattr(handover, "maker_of_branch", maker)
+    monkeypatch.setattr(handover, "_have_same_readers", lambda one, other: bool(one))
+
+
+@pytest.mark.certifies(4322)
+def test_a_log_that_is_written_again_is_handed_over_only_afterwards(until_go, pull_continues_bob):
+    async def test(desk):
+        node = desk.node
+        await ada_teaches(desk)
+        await bob_reads(desk)
+        assert (await node.erase("lead", "ada", within_s=5)).state == "running"
+        desk.requests.clear()
+        await node.send("lead", "Review.", conversation="pull", id="review")
+        for wait_s in (0.1, 30, 300):  # far more looks than the seat has attempts
+            await asyncio.sleep(wait_s)
+            await node.request("lead", "I am Carl.", conversation="carl", timeout_s=1)
+        (waiting,) = await node.tasks("lead", state="waiting")
+        assert waiting.waits_for == "lead waits for the erasure of ada"
+        desk.go.set()
+        await desk.reaches("lead", "review", "done")
+        assert "I am Bob." in desk.requests[-1].text
+        assert MARK not in str([one.messages for one in desk.requests])
+        assert await stored(desk) == []
+
+    play(test)
+
+
+@pytest.mark.certifies(4322)
+def test_a_log_that_was_handed_over_loses_its_copies_once_its_turn_has_ended(pull_continues_bob):
+    async def test(desk):
+        async def later():
+            desk.started.append("pull")
+            await desk.go.wait()
+            return reply("Fine.")
+
+        node = desk.node
+        await ada_teaches(desk)
+        await bob_reads(desk)
+        desk.scripts["lead"] = [later]
+        await node.send("lead", "Review.", conversation="pull", id="review")
+        await desk.has_started("pull")
+        assert "I am Bob." in desk.requests[-1].text
+        assert (await node.erase("lead", "ada", within_s=10)).state == "running"
+        desk.go.set()
+        await desk.reaches("lead", "review", "done")
+        assert (await node.erase("lead", "ada")).state == "done"
+        assert await stored(desk) == []
+
+    play(test)
 
 
 @pytest.mark.certifies(3954)

@@ -49,7 +49,7 @@ async def first_row(
     if not _have_same_readers(maker, conversation):
         return Start(at=now)
     if (context := node_context(turn)) is not None:
-        logs.lend(turn.seat.handle, maker, context)
+        logs.lend(turn.seat.handle, maker, conversation, context)
     state = await read_state(logs, turn.seat.handle, maker)
     start = next_start(state, now, logs.retention, affordable=affordable)
     handed_over = (PROGRAM_SESSION, PROGRAM_COPIES)

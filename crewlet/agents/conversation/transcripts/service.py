@@ -95,6 +95,7 @@ class Transcripts:
         self._running: set[str] = set()
         self._stopped = False
         self._frozen: set[str] = set()
+        self._awaited: dict[tuple[str, str], str] = {}
         self._packing: list[str] = []
         self._lent: WeakKeyDictionary[NodeTurnContext, str] = WeakKeyDictionary()
 
@@ -143,14 +144,20 @@ class Transcripts:
         lent = (key for context, key in self._lent.items() if not context.over)
         return keys.isdisjoint([*self._packing, *lent])
 
-    def lend(self, handle: str, conversation: str, context: NodeTurnContext) -> None:
-        """Let a turn of another conversation copy from this log. Raises StoreUnavailable."""
+    def lend(self, handle: str, conversation: str, to: str, context: NodeTurnContext) -> None:
+        """Let a turn of the conversation `to` copy from this log. Raises StoreUnavailable."""
         if (key := key_of(handle, conversation)) in self._frozen:
+            self._awaited[handle, to] = key
             raise StoreUnavailable(f"an erasure writes the log of {conversation} again")
         self._lent[context] = key
 
+    def awaited_by(self, handle: str, conversation: str) -> str | None:
+        """Return the key of the frozen log that this conversation has tried to copy from."""
+        return self._awaited.get((handle, conversation))
+
     def thaw(self, keys: set[str]) -> None:
         self._frozen -= keys
+        self._awaited = {name: key for name, key in self._awaited.items() if key not in keys}
 
     async def pack_with(self, key: str, pack: Callable[[], Awaitable[list[Erasure]]]) -> None:
         """Run a packing of this log, unless it is frozen, and remove the packed rows later."""
