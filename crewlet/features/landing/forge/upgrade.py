@@ -1,9 +1,9 @@
 """Migration: reads the links to issues, and the poll cursors, of releases up to 0.9.1."""
 
-from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
+import structlog
 from msgspec.structs import replace
 
 from crewlet.broker.coordination.store import Entry, Store
@@ -21,6 +21,8 @@ from crewlet.features.landing.forge.links import (
 )
 from crewlet.features.landing.polling.deliveries import AT_ONCE_S
 from crewlet.features.landing.polling.upgrade import POLLS
+
+log = structlog.get_logger(__name__)
 
 
 async def _keep_links(upgrade: Upgrade) -> None:
@@ -78,23 +80,29 @@ async def _approval_comments(store: Store, item_id: str, link: ForgeLink) -> lis
     return yeses
 
 
+async def _converted(store: Store, item_id: str, stored: bytes) -> ForgeLink:
+    old = msgspec.json.decode(stored, type=dict[str, Any])
+    posts = [one if "effect" in one else as_act(one) for one in old.get("uncopied", ())]
+    link = msgspec.convert(old | {"uncopied": posts}, ForgeLink)
+    if link.copies and not link.approval_comments:
+        return replace(link, approval_comments=(*await _approval_comments(store, item_id, link),))
+    return link
+
+
 async def _convert_posts(upgrade: Upgrade) -> None:
     """Turn the posts that a link of a release up to 0.11.0 has noted into acts and approvals."""
 
     async def write(entry: Entry) -> None:
-        # An unreadable row stops each merge.
-        with suppress(msgspec.MsgspecError, KeyError, UnreadableRow):
-            old = msgspec.json.decode(entry.value, type=dict[str, Any])
-            posts = [one if "effect" in one else as_act(one) for one in old.get("uncopied", ())]
-            link = msgspec.convert(old | {"uncopied": posts}, ForgeLink)
-            item_id = ITEMS.key_in(entry.key) or ""
-            if link.copies and not link.approval_comments:
-                link = replace(
-                    link,
-                    approval_comments=(*await _approval_comments(upgrade.store, item_id, link),),
-                )
-            if link.uncopied or link.approval_comments:
-                await ITEMS.put(upgrade.store, item_id, link)
+        item_id = ITEMS.key_in(entry.key) or ""
+        try:
+            link = await _converted(upgrade.store, item_id, entry.value)
+        except (msgspec.MsgspecError, KeyError, UnreadableRow) as error:
+            # The row stays, and stops the item's merge if it cannot be read.
+            log.warning("forge_link_not_converted", key=entry.key, error=type(error).__name__)
+            return
+        if link.uncopied or link.approval_comments:
+            # The check would refuse to overwrite the old form, which it cannot read.
+            await ITEMS.put(upgrade.store, item_id, link, check=False)
 
     await upgrade.each(await upgrade.store.list(LINKS, ITEMS.stored_key()), write)
 
