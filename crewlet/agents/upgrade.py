@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.conversation.rows import METADATA, Message, MessageCode
 from crewlet.agents.conversation.transcripts.search import log_keys, stored_spans
+from crewlet.agents.conversation.transcripts.segments import Segments
 from crewlet.agents.conversation.transcripts.span import Span, raw
 from crewlet.agents.conversation.transcripts.transcript import LogStorage, Transcript
 from crewlet.broker.coordination.plain_archive import archive_of
@@ -109,8 +110,9 @@ async def _convert_log(storage: LogStorage, key: str) -> None:
     convert = partial(with_metadata, now=storage.clock.now())
     name = None
     try:
+        is_begun = await Segments(storage.store, key).is_half_rewritten()
         async for span in stored_spans(storage.store, key):
-            if name is None and convert(span) != span:
+            if name is None and (is_begun or convert(span) != span):
                 name = span.conversation
         if name is not None:
             await Transcript(storage, key.partition(".")[0], name).rewrite(convert)

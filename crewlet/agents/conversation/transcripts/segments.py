@@ -179,6 +179,14 @@ class Segments:
                 after = await self.append(edit(turn), after, segment.label.until, now)
         await self._store.erase(TRANSCRIPTS, self._key, old.revision)
 
+    async def is_half_rewritten(self) -> bool:
+        """Whether a `rewrite` was interrupted. It must be repeated even if it would change no row.
+
+        The edited rows may all be stored already, while the log still seems to end early.
+        """
+        turns = [(one.label.log_id, one.label.last) for one in await self.all()]
+        return len(set(turns)) < len(turns)
+
     async def last_part(self) -> int:
         """Return the sequence of this log's last part, or 0 if it has none."""
         return max(

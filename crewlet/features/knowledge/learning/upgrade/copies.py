@@ -19,6 +19,7 @@ from crewlet.agents.conversation.injected_texts import edited
 from crewlet.agents.conversation.log_store import started_at
 from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
 from crewlet.agents.conversation.transcripts.search import log_keys, stored_spans, text_of
+from crewlet.agents.conversation.transcripts.segments import Segments
 from crewlet.agents.conversation.transcripts.span import Span, raw
 from crewlet.agents.conversation.transcripts.transcript import LogStorage, Transcript
 from crewlet.broker.coordination.plain_archive import archive_of
@@ -169,8 +170,9 @@ def _converted(tagger: Tagger, told: Iterable[str], span: Span) -> Span:
 
 async def _convert_log(keeping: LogStorage, tagger: Tagger, key: str) -> None:
     """Write the log again if it changes. Until that has ended, its old rows are still found."""
-    name, is_changed, told = "", False, set[str]()
+    name, told = "", set[str]()
     try:
+        is_changed = await Segments(keeping.store, key).is_half_rewritten()
         async for span in stored_spans(keeping.store, key):
             name, text = span.conversation, text_of(span)
             is_changed = is_changed or _converted(tagger, (), span) != span
