@@ -5,12 +5,14 @@ The cases follow from `STEPS` and from the modules in `samples`, so a new step n
 
 import asyncio
 import pkgutil
+import re
 import shutil
 import signal
 from collections import Counter
 from contextlib import ExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from functools import cache
+from hashlib import sha256
 from importlib import import_module
 
 import pytest
@@ -110,6 +112,18 @@ async def opened(data):
         await broker.stop()
 
 
+def with_previous_resolved(body, bodies):
+    """Replace the sequence by which a log's segment names the one before it with that one's digest.
+
+    A step that writes a log again gets other sequences after a kill.
+    """
+
+    def digest(match):
+        return b"%b%b" % (match[1], sha256(bodies.get(int(match[2]), match[2])).digest())
+
+    return re.sub(rb'\A(\{"conversation":[^\n]*"previous":)(\d+)', digest, body)
+
+
 async def contents(broker):
     """Each stream's configuration, and the values that a reader finds, with whether they expire."""
     found = {}
@@ -117,13 +131,14 @@ async def contents(broker):
         config = info["config"]
         found[config["name"]] = config
         keeps_history = config["max_msgs_per_subject"] < 0
-        sequence = 1
+        sequence, bodies = 1, {}
         while one := await broker._api.message(
             config["name"], {"seq": sequence, "next_by_subj": ">"}
         ):
             sequence = one.sequence + 1
             earlier = found.pop(one.subject, []) if keeps_history else []
-            found[one.subject] = [*earlier, (one.body, TTL in one.headers)]
+            bodies[one.sequence] = body = with_previous_resolved(one.body, bodies)
+            found[one.subject] = [*earlier, (body, TTL in one.headers)]
             if names.is_marker(one.headers) or (one.subject.startswith("$KV") and not one.body):
                 del found[one.subject]
     # A node that dies after the last step leaves its name there.
