@@ -97,9 +97,6 @@ class CheckResult(Struct, frozen=True, kw_only=True):
         return structs.replace(self, text=f"{self.text} {sentence}".strip())
 
 
-CheckResult.__name__ = "Finding"  # clients know its schema by this name from the OpenAPI document
-
-
 class CheckNote(Struct, kw_only=True, omit_defaults=True):
     """What one turn remembers of its claims and checks. The turn began at the log's row `start`.
 
