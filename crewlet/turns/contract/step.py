@@ -48,9 +48,13 @@ class BegunStep(Struct, frozen=True):
 
 
 class Undo(Struct, frozen=True):
-    """The `undo=` of a step. `shape` is its `type=`. One that `blocks` needs a thread."""
+    """The `undo=` of a step, with the step's own function. `shape` is its `type=`.
+
+    With `blocks`, both functions need a thread.
+    """
 
     function: Callable[[str, Any], Any]
+    step_function: Function
     shape: Any = None
     blocks: bool = False
 

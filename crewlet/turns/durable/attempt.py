@@ -143,6 +143,14 @@ class AttemptSteps(Steps):
         self._context.report(step.key, report)
         return step
 
+    async def begin_again(self, steps: TaskSteps, name: str) -> BegunStep:
+        """Register an interrupted step as running, even if the handler has gone past it."""
+        self._rows[steps.task] = steps
+        await self._check_may_begin(None, name)
+        key = step_key(self._handle, steps.task, steps.since, name)
+        self._undoable.add(key)
+        return self._run(BegunStep(steps.task, name, key), f"runs the step {name}")
+
     async def begin_undo(self, steps: TaskSteps, name: str) -> BegunStep:
         """Register the undo of the step `name` as running."""
         self._rows[steps.task] = steps

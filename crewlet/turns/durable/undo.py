@@ -3,20 +3,21 @@
 Only the handler has the `undo=` functions. So it is called again, and gets its stored steps as in
 any attempt, until it has passed each of those functions. No new step begins.
 
-A step with `undo=` that a crash has interrupted may have had its effect. It runs again with the
-same key, which gives its value, and is then undone too.
+A step with `undo=` that was interrupted, by a crash, a timeout or its `TaskGroup`, may have had its
+effect. It runs again with the same key, which gives its value, and is then undone too. That call
+comes after the handler's, whose own timeout or group would interrupt it again.
 """
 
 import asyncio
 import inspect
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 
 import msgspec
 
 from crewlet.errors import TurnStopped
 from crewlet.turns.contract.outcomes import blocked_by, nak, raised
-from crewlet.turns.contract.step import BegunStep, StepCall, Undo, current_step, decoded
+from crewlet.turns.contract.step import BegunStep, StepCall, Undo, decoded
 from crewlet.turns.contract.turn import Outcome
 from crewlet.turns.contract.waits import OpenWait, WaitRequest
 from crewlet.turns.durable.attempt import AttemptSteps, StepContext, is_interrupted
@@ -48,9 +49,7 @@ class Replay(AttemptSteps):
     ) -> None:
         super().__init__(journal, work, context)
         self._found = found
-        self._steps_to_undo: set[str] | None = (
-            None  # the keys of the steps whose undo or value is lacking
-        )
+        self._not_found: set[str] | None = None  # the keys of the steps whose undo is lacking
 
     async def begin(self, name: str, event: str, undo: Undo | None = None) -> BegunStep:
         with self._pausing.busy():
@@ -58,25 +57,19 @@ class Replay(AttemptSteps):
         key = steps.key_of(name)
         if undo is not None:
             self._found[key] = undo
-        if key not in steps.keys and not is_interrupted(steps, key) and current_step() is None:
+        self._end_if_all_found(steps)
+        if key not in steps.keys:
             with self._arriving(steps.task, name):
                 await self._arrive(steps.task, name)  # raises the step's stored error
             await self._pausing.wait()
-        step = await super().begin(name, event, undo)
-        if step.stored is not None:
-            self._end_if_all_found(steps)
-        return step
-
-    def _leave(self, step: BegunStep) -> None:
-        super()._leave(step)
-        self._end_if_all_found(self._rows[step.task])
+        return await super().begin(name, event, undo)
 
     def _end_if_all_found(self, steps: TaskSteps) -> None:
         """End the attempt early, because the rest of the handler may call a tool outside a step."""
-        if self._steps_to_undo is None:
-            self._steps_to_undo = set(to_undo(steps))
-        self._steps_to_undo -= self._found.keys() & steps.keys
-        if not self._steps_to_undo:
+        if self._not_found is None:
+            self._not_found = set(to_undo(steps))
+        self._not_found -= self._found.keys()
+        if not self._not_found:
             self._pausing.begin()
 
     async def _values(
@@ -102,16 +95,19 @@ async def undo_all(
     }
     if lost := [name for key, name in names.items() if key not in found]:
         return nak(f"cannot undo the step {lost[0]!r}: the handler did not come to its `undo=`")
+    deadline = asyncio.get_running_loop().time() + within_s
+    for key in sorted(names.keys() - steps.keys):
+        if failure := await _run_again(attempt, steps, names[key], found[key], deadline):
+            return failure
     finished = {
         key: await journal.read(steps, key, names[key]) for key in names.keys() & steps.keys
     }
-    deadline = asyncio.get_running_loop().time() + within_s
     for _, _, key in sorted((one.row.number, one.row.at, key) for key, one in finished.items())[
         ::-1
     ]:
         name = names[key]
         step = await attempt.begin_undo(steps, name)
-        call = partial(_call, found[key], name, finished[key].value)
+        call = partial(_call_undo, found[key], name, finished[key].value)
         try:
             async with asyncio.timeout_at(deadline):
                 await StepCall(attempt, step, call, None).result()
@@ -123,9 +119,28 @@ async def undo_all(
     return None
 
 
-async def _call(undo: Undo, name: str, value: bytes, key: str) -> None:
-    """Call an undo. What it returns is not stored, so it need not be JSON."""
-    call = partial(undo.function, key, decoded(name, value, undo.shape))
-    result = await asyncio.to_thread(call) if undo.blocks else call()
-    if inspect.isawaitable(result):
-        await result
+async def _run_again(
+    attempt: AttemptSteps, steps: TaskSteps, name: str, undo: Undo, deadline: float
+) -> Outcome | None:
+    """Run an interrupted step to its end. If it raises, it has no value and is not undone."""
+    step = await attempt.begin_again(steps, name)
+    call = partial(_call, undo.step_function, blocks=undo.blocks)
+    try:
+        async with asyncio.timeout_at(deadline):
+            await StepCall(attempt, step, call, undo.shape).result()
+    except TurnStopped:
+        raise
+    except (Exception, SystemExit) as error:
+        if is_interrupted(steps, steps.key_of(name)):
+            return nak(f"cannot undo the step {name!r}, which did not end: {raised(error).reason}")
+    return None
+
+
+async def _call_undo(undo: Undo, name: str, value: bytes, key: str) -> None:
+    """What an undo returns is not stored, so it need not be JSON."""
+    await _call(undo.function, key, decoded(name, value, undo.shape), blocks=undo.blocks)
+
+
+async def _call(function: Callable[..., object], *args: object, blocks: bool) -> object:
+    result = await asyncio.to_thread(function, *args) if blocks else function(*args)
+    return await result if inspect.isawaitable(result) else result

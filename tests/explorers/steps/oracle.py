@@ -155,19 +155,24 @@ class PlainRuns:
         # A crash or a cancel can cut a step that has no `undo`. One with it is ended, and undone.
         may_break_off = world.cancel_sent and name in world.running
         has_agent = any(isinstance(call, p.Agent | p.Charge | p.Ask) for call in step.calls)
+        is_undone = step.undo and self._result.end == "cancelled"
         for place, call in enumerate(step.calls):
             label = f"{name}#{place}"
             if isinstance(call, p.Effect) and world.declined[label]:
                 is_lasting = call.fails == p.ALWAYS
                 yield replace(path, error=f"{label} was declined with 402", is_lasting=is_lasting)
+                if may_be_cut and is_undone:
+                    yield replace(path, error=HALTED)
             if isinstance(call, p.Effect) and world.declined[label] < call.fails:
                 return
             path, result = self._call(call, label, path)
             results.append(result)
-            if may_be_cut:
+            if may_be_cut and not is_undone:
                 yield replace(path, error=HALTED)
             if may_break_off and (has_agent or not step.undo):
                 yield replace(path, error=STOPPED, stop=STOPPED)
+        if may_be_cut and is_undone:  # another branch has cut it, and the undo has ended it
+            yield replace(path, error=HALTED, undoable=(*path.undoable, name))
         if step.shape in p.LOSSY:
             yield replace(path, error=UNFIT, stop=UNFIT)
         value = p.SHAPES[step.shape][1] if step.shape else results

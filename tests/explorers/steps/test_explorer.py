@@ -30,6 +30,14 @@ AGENT_IS_CANCELLED = Together(
     "group", ((Step("a", (Agent(10),)),), (Step("b", (Effect(fails=1), Effect(fails=1))),))
 )
 
+BOOKING_IS_CUT = Together(
+    "group",
+    (
+        (Step("a", (Effect(), Effect()), undo=True),),
+        (Step("b", (Effect(), Effect(fails=1))),),
+    ),
+)
+
 FOUND = {
     "equal charges in two steps": (
         (Step("a", (Charge(10),)), Step("b", (Effect(fails=1),)), Step("c", (Charge(10),))),
@@ -67,6 +75,10 @@ FOUND = {
             ),
         ),
         [],
+    ),
+    "a group cuts a step with an undo, and the task is cancelled later": (
+        (Try((BOOKING_IS_CUT,), "Declined"), Wait("wait1")),
+        [Act("pass_time", seconds=5), Act("cancel")],
     ),
     "a step and its fallback": ((CARD_OR_INVOICE, Step("mail", (Effect(fails=1),))), []),
 }

@@ -179,3 +179,32 @@ def test_a_waiting_task_without_an_id_is_cancelled_through_its_run():
         assert len(shop.undone) == 2
 
     play(booking, test)
+
+
+@pytest.mark.parametrize("goes_on", [True, False])
+@pytest.mark.certifies(3605)
+def test_a_step_that_the_handlers_own_timeout_has_cut_is_finished_and_undone(goes_on):
+    async def handler(shop, turn):
+        async def card(key):
+            shop.keys["card"].append(key)
+            await asyncio.sleep(3)
+            return "receipt"
+
+        try:
+            async with asyncio.timeout(2):
+                await turn.step("card", card, undo=shop.undo("card"))
+        except TimeoutError:
+            if not goes_on:
+                raise
+            await turn.step("invoice", shop.effect("invoice"), undo=shop.undo("invoice"))
+        await turn.wait("manager")
+
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a")
+        await (shop.waits("a") if goes_on else shop.called("card"))
+        await shop.far.cancel("dev", "a")
+        assert (await shop.reaches("a", "failed")).reason == "cancelled"
+        assert shop.undone == [("card", "receipt"), *[("invoice", None)] * goes_on]
+        assert len(set(shop.keys["card"])) == 1
+
+    play(handler, test)
