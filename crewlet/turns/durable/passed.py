@@ -10,6 +10,7 @@ attempts it does not run, and waits until it is cancelled again.
 
 import asyncio
 from dataclasses import dataclass, field
+from typing import Final
 
 import msgspec
 from msgspec import Struct
@@ -24,6 +25,9 @@ from crewlet.turns.durable.errors import StoredError, rebuilt, stored_error
 from crewlet.turns.durable.journal import Journal, StepDamaged
 from crewlet.turns.durable.rows import TaskSteps
 from crewlet.turns.durable.subtasks import YIELDS_TO_FIRST_STEP, Subtask, ancestors
+
+YIELDS_TO_CANCEL: Final = 6
+"""After so many `sleep(0)`, a cancelled step has ended, unless its function cleans up."""
 
 
 class _Raised(Struct, frozen=True, omit_defaults=True):
@@ -128,12 +132,20 @@ class PassedErrors:
         """Store the errors that the calling subtask goes past when it begins the step `key`."""
         subtask = asyncio.current_task()
         self._watch(subtask)
+        await self._let_cancellations_arrive(subtask)
         passed = [one for one in self._received if self._goes_past(subtask, one)]
         for one in passed:
             one.later.add(key)
         if any(one.stored is None for one in passed):
             async with self._storing:
                 await self._store([one for one in passed if one.stored is None])
+
+    async def _let_cancellations_arrive(self, subtask: Subtask | None) -> None:
+        """After `loser.cancel()`, the winner's step may begin before the loser has noticed."""
+        for _ in range(YIELDS_TO_CANCEL):
+            if not any(one.cancelling() for one in self._subtasks if one is not subtask):
+                return
+            await asyncio.sleep(0)
 
     def _goes_past(self, subtask: Subtask | None, one: _Received) -> bool:
         root = HANDLER_TASK.get()

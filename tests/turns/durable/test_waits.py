@@ -168,3 +168,31 @@ def test_a_wrong_option_fails_the_task_without_a_retry():
         assert len(shop.turns) == len(wrong)
 
     play(handler, test)
+
+
+@pytest.mark.parametrize("loser", ["wait", "step"])
+@pytest.mark.certifies(4380)
+def test_a_cancelled_loser_stays_the_loser_if_the_attempt_fails_after_the_winners_step(loser):
+    async def handler(shop, turn):
+        first = (
+            turn.wait("yes") if loser == "wait" else turn.step("yes", lambda key: shop.go.wait())
+        )
+        yes, no = asyncio.create_task(first), asyncio.create_task(turn.wait("no"))
+        done, _ = await asyncio.wait((yes, no), return_when=asyncio.FIRST_COMPLETED)
+        yes.cancel()
+        no.cancel()
+        name = "pay" if yes in done else "decline"
+        await turn.step(name, shop.effect(name))
+        if turn.attempt == 1:
+            await shop.far.signal("dev", "a", "yes", True)
+            shop.go.set()
+            raise ConnectionError
+        return name
+
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a", delay_s=1)
+        await shop.far.signal("dev", "a", "no", True)
+        assert await shop.far.answer("dev", "a") == "decline"
+        assert shop.calls == {"decline": 1}
+
+    play(handler, test)
