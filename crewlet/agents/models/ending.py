@@ -119,7 +119,7 @@ class ReceivedAnswer:
         return anthropic_wire.usage_in(counts)
 
     def whole(self, stop_reason: str) -> RequestEnd:
-        """Return the Ending of an answer that has arrived in full."""
+        """Return the `RequestEnd` of an answer that has arrived in full."""
         return RequestEnd(
             usage=self.usage,
             cost_usd=reported_cost(self._counts),
@@ -130,7 +130,7 @@ class ReceivedAnswer:
         )
 
     def cut(self, error_kind: str) -> RequestEnd:
-        """Return the Ending of an answer that has broken off."""
+        """Return the `RequestEnd` of an answer that has broken off."""
         return structs.replace(self.whole(""), is_cut=True, error_kind=error_kind)
 
 

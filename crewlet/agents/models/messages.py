@@ -14,9 +14,10 @@ from crewlet.agents.models.reply import Json
 ORIGIN: Final = "reasoning_origin"
 """The key of an assistant message that says where its reasoning is valid. It is never sent.
 
-Its value is `VENDOR`, or `VENDOR/SEAL`, or `VENDOR/SEAL/anew`. SEAL is a digest of the model's
-name, and for Claude also of the tools and of the messages before the answer. `anew` means that the
-vendor had refused all earlier reasoning.
+- `VENDOR`: plain reasoning, which is valid for each model of that vendor.
+- `VENDOR/DIGEST`: signed reasoning. The digest covers the model's name, and for Claude also the
+  tools and the messages before the answer. The reasoning is valid while the digest is the same.
+- `VENDOR/DIGEST/anew`: likewise, and the vendor had refused the reasoning of all earlier answers.
 """
 
 IMAGE_TOKENS: Final = 1600
@@ -64,46 +65,47 @@ def size_of(value: Json) -> int:
     return len(msgspec.json.encode(value))
 
 
-class Reader(Struct, frozen=True):
-    """Decides which of the reasoning in earlier answers one model may be sent.
+class ReasoningFilter(Struct, frozen=True):
+    """Removes the reasoning of earlier answers that one model would refuse.
 
-    Reasoning is signed or encrypted for one vendor. If `binds` is True, as for Claude, the model
-    also refuses it once the tools or a message before it have changed. ORIGIN describes how that is
-    tracked.
+    Reasoning is signed or encrypted for one vendor. With `signs_context`, as for Claude, the
+    signature also covers the tools and the messages before it, so a compaction makes it invalid. So
+    each answer is stored with an ORIGIN, which later requests compare with their own.
     """
 
     vendor: str
     model: str
-    binds: bool
+    signs_context: bool
 
-    def adapted(self, messages: Sequence[Json], tools: Sequence[Json]) -> tuple[list[Json], str]:
+    def filtered(self, messages: Sequence[Json], tools: Sequence[Json]) -> tuple[list[Json], str]:
         """Return the messages without the reasoning that this model would refuse.
 
         Also returns the value of ORIGIN for the answer to these messages.
         """
-        seal = hashlib.sha256(_canonical([self.model, tools if self.binds else ()]))
+        digest = hashlib.sha256(_canonical([self.model, tools if self.signs_context else ()]))
         origins = [one.get(ORIGIN, self.vendor).split("/") for one in messages]
-        anew = (n for n, one in enumerate(origins) if one[0] == self.vendor and one[2:])
-        last_anew = max(anew, default=0)  # the vendor has refused the reasoning before this index
+        # An origin with a third part follows a refusal of all the reasoning before it.
+        after_refusal = (n for n, one in enumerate(origins) if one[0] == self.vendor and one[2:])
+        first_valid = max(after_refusal, default=0)
         sent = []
-        for n, (one, (vendor, *sealed)) in enumerate(zip(messages, origins, strict=True)):
-            has_valid_seal = sealed[0] == seal.hexdigest()[:16] if sealed else not self.binds
-            is_valid = has_valid_seal and vendor == self.vendor and n >= last_anew
+        for n, (one, (vendor, *rest)) in enumerate(zip(messages, origins, strict=True)):
+            digest_fits = rest[0] == digest.hexdigest()[:16] if rest else not self.signs_context
+            is_valid = digest_fits and vendor == self.vendor and n >= first_valid
             sent.append(without(one, ORIGIN) if is_valid else without_reasoning(one))
-            if self.binds:
-                seal.update(_canonical(sent[-1]))
-        return sent, f"{self.vendor}/{seal.hexdigest()[:16]}"
+            if self.signs_context:
+                digest.update(_canonical(sent[-1]))
+        return sent, f"{self.vendor}/{digest.hexdigest()[:16]}"
 
-    def marked(self, answer: Json, origin: str, *, anew: bool) -> Json:
-        """Return the answer with its ORIGIN. Plain reasoning of a chat model needs no seal.
+    def with_origin(self, answer: Json, origin: str, *, after_refusal: bool) -> Json:
+        """Return the answer with its ORIGIN. Plain reasoning of a chat model needs no digest.
 
-        `anew` means that the request was sent without the earlier reasoning, after a refusal.
+        With `after_refusal`, the request had to be sent again without the earlier reasoning.
         """
-        if anew:
+        if after_refusal:
             return answer | {ORIGIN: f"{origin}/anew"}
         if without_reasoning(answer) == answer:
             return answer
-        is_signed = self.binds or REASONING_ITEMS in answer or "reasoning_details" in answer
+        is_signed = self.signs_context or REASONING_ITEMS in answer or "reasoning_details" in answer
         return answer | {ORIGIN: origin if is_signed else self.vendor}
 
 
