@@ -104,7 +104,7 @@ class Machine:
             writable=self.paths("data/tree missing"),
             readable=self.paths(f"link docs/inner data/clone data/tree/.git missing {more}"),
             hidden=self.paths(HIDDEN),
-            closed=self.paths(". docs/company .local/lib/private"),
+            hidden_by_default=self.paths(". docs/company .local/lib/private"),
             **options,
         )
 
@@ -211,7 +211,7 @@ def test_links_lead_to_what_is_shown_and_nothing_hidden_takes_writes(machine):
 )
 def test_a_stand_in_opens_no_other_file(machine, hidden, other, is_used):
     hidden, other = machine.paths(f"{hidden} {other}")
-    words = machine.command(more=".", stand_ins={hidden: other})
+    words = machine.command(more=".", replacement_mounts={hidden: other})
     assert (access_by(words)(hidden) == str(other)) == is_used
 
 

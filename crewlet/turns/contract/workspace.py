@@ -14,7 +14,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
     - `notes` tells the agent what it must know about the checkout, such as a force-push.
     - `own_notes` counts the first lines of `notes` that quote nothing from the repository.
     - `cache` is the folder for the downloads of package managers.
-    - `stand_ins` maps a path that the sandbox hides to the part of the checkout to show there.
+    - `replacement_mounts` maps a path that the sandbox hides to the checkout's part to show there.
     - `loss` tells the agent that a power cut has taken its unpushed edits, or is empty.
     - `fetch_env` has the variables with which git in the sandbox can fetch from a repository on
       this machine, which the sandbox hides.
@@ -30,7 +30,7 @@ class Workspace(Struct, frozen=True, kw_only=True):
     notes: str = ""
     own_notes: int = 0
     cache: Path | None = None
-    stand_ins: Mapping[Path, Path] = field(default_factory=dict)
+    replacement_mounts: Mapping[Path, Path] = field(default_factory=dict)
     loss: str = ""
     fetch_env: Mapping[str, str] = field(default_factory=dict)
     is_new: bool = False

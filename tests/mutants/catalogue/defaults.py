@@ -132,14 +132,14 @@ def the_last_taker_wins(patch: Patches) -> None:
 @TIER.fault(f"{REACH}[False]", lines=(365, 1651))
 def an_empty_read_shows_all_files(patch: Patches) -> None:
     """Without `read`, the home folder is shown."""
-    closed = closed_sandbox.closed
+    command = closed_sandbox.sandbox_command
 
     def opened(argv, turn, spec, files, variables, connects):
-        return closed(
+        return command(
             argv, turn, replace(spec, read=spec.read or ("~",)), files, variables, connects
         )
 
-    patch.set(closed_sandbox, "closed", opened)
+    patch.set(closed_sandbox, "sandbox_command", opened)
 
 
 @TIER.fault(f"{REACH}[True]", lines=(365, 1651))

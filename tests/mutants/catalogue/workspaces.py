@@ -76,7 +76,8 @@ def read_only_adds_paths(patch: Patches) -> None:
 
     @functools.wraps(confined)
     def showing_all(*args, **options):
-        return confined(*args, **options | {"readable": [*options["readable"], *options["closed"]]})
+        readable = [*options["readable"], *options["hidden_by_default"]]
+        return confined(*args, **options | {"readable": readable})
 
     patch.set(closed_sandbox, "confined", showing_all)
 

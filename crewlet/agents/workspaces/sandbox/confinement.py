@@ -83,48 +83,53 @@ def confined(
     writable: Iterable[Path],
     readable: Iterable[Path],
     hidden: Iterable[Path],
-    closed: Iterable[Path] = (),
+    hidden_by_default: Iterable[Path] = (),
     ports: Sequence[int] = (),
     hosts: Path | None = None,
-    loopback_but: Collection[int] | None = None,
+    all_loopback_except: Collection[int] | None = None,
     tmpfs_mb: int = 0,
-    stand_ins: Mapping[Path, Path] | None = None,
+    replacement_mounts: Mapping[Path, Path] | None = None,
 ) -> list[str]:
     """Return the command line that runs `argv` in the sandbox. Raises SeatBlocked.
 
     It sees the system, the installation and the `readable` paths, and writes only `writable` and a
     private /tmp. Its network is a loopback of its own. Of nested paths, the innermost decides.
-    - `hidden`: folders that appear empty, and files that cannot be opened.
-    - `closed`: folders that appear empty unless they are `readable`.
+    - `hidden`: folders that appear empty, and files that cannot be opened, even inside `readable`.
+    - `hidden_by_default`: folders that appear empty, but for installed tools and `readable` paths.
     - `ports`: on macOS, the node's ports that it may reach.
-    - `loopback_but`: on macOS, it may use all of loopback except these ports.
+    - `all_loopback_except`: on macOS, it may use all of loopback except these ports.
     - `tmpfs_mb`: the size of each folder in memory.
     - `hosts`: on Linux, the file that becomes its /etc/hosts.
-    - `stand_ins`: on Linux, a path to show in place of a hidden one. No running process may be able
-      to replace that path.
+    - `replacement_mounts`: on Linux, for a hidden path, another path to show in its place. No
+      running process may be able to replace that other path.
     """
     require()
     readable = list(readable)
     writable = list(writable)
     tools = _tools()
-    private = existing([Path(_TMP), Path(tempfile.gettempdir())])
-    unseen = existing([*hidden, *_socket_folders()]) - private
-    in_writable = _within(unseen, existing(writable))
-    shown, masked = _shown_and_masked(existing(readable), tools, private, unseen, closed)
-    masked |= in_writable
+    temporary = existing([Path(_TMP), Path(tempfile.gettempdir())])
+    all_hidden = existing([*hidden, *_socket_folders()]) - temporary
+    shown, masked = _shown_and_masked(
+        existing(readable), tools, temporary, all_hidden, hidden_by_default
+    )
+    masked |= _within(all_hidden, existing(writable))
     if syscalls.MACOS:
         access: dict[Path, seatbelt.Access] = dict.fromkeys([*_system_folders(), *shown], "read")
         access |= dict.fromkeys(existing(writable), "write")
-        access |= dict.fromkeys(private | masked, "none")
+        access |= dict.fromkeys(temporary | masked, "none")
         return seatbelt.command(
-            argv, access, ports=ports, variable=SANDBOX_VARIABLE, loopback_but=loopback_but
+            argv,
+            access,
+            ports=ports,
+            variable=SANDBOX_VARIABLE,
+            all_loopback_except=all_loopback_except,
         )
     mounts: dict[Path, tuple[str, ...]] = {path: ("--ro-bind", str(path)) for path in shown}
     mounts |= {path: ("--bind", str(path)) for path in existing(writable)}
     empty = set(filter(os.path.isdir, masked))
-    mounts |= dict.fromkeys(private | empty, ("--tmpfs",))
+    mounts |= dict.fromkeys(temporary | empty, ("--tmpfs",))
     mounts |= dict.fromkeys(masked - empty, ("--ro-bind", os.devnull))
-    for path, other in _usable(stand_ins or {}, unseen, mounts).items():
+    for path, other in _safe_replacements(replacement_mounts or {}, all_hidden, mounts).items():
         mounts[path] = ("--ro-bind", str(other))
         empty.discard(path)
     if hosts is not None:
@@ -136,7 +141,7 @@ def confined(
         words += [*size, "--tmpfs", _SHM]
         empty.add(Path("/dev"))
     for path in _needed(mounts):
-        words += size if path in private else []
+        words += size if path in temporary else []
         words += [*mounts[path], str(path)]
     words += _links_to([*readable, *writable, *tools], mounts)
     for path in [*sorted(empty), Path("/")]:
@@ -165,35 +170,35 @@ def _joined(words: Sequence[str], argv: Sequence[str]) -> list[str]:
 
 
 def _shown_and_masked(
-    named: set[Path],
+    readable: set[Path],
     tools: Iterable[Path],
-    private: set[Path],
-    masked: set[Path],
-    closed: Iterable[Path],
+    temporary: set[Path],
+    hidden: set[Path],
+    hidden_by_default: Iterable[Path],
 ) -> tuple[set[Path], set[Path]]:
-    """Return the paths to show read-only, and those inside shown folders to cover.
+    """Return the paths to show read-only, and the hidden paths that need an empty mount over them.
 
-    `named` are the paths that the caller has made readable, and `private` the temporary folders.
+    A hidden path needs that only if it lies inside a shown folder. Any other is simply not mounted.
     """
     installed = existing([*tools, Path(sys.prefix), Path(sys.base_prefix), *_packages()])
-    installed -= _within(installed, masked)
-    covered = existing(closed) - private
-    covered -= _within(covered, named)
+    installed -= _within(installed, hidden)
+    still_hidden = existing(hidden_by_default) - temporary
+    still_hidden -= _within(still_hidden, readable)
     resolver = existing([Path("/etc/resolv.conf")])  # often a link into /run
-    shown = named | resolver | (installed - covered)
-    return shown, _within(masked | covered, [*shown, *_system_folders()])
+    shown = readable | resolver | (installed - still_hidden)
+    return shown, _within(hidden | still_hidden, [*shown, *_system_folders()])
 
 
-def _usable(
-    stand_ins: Mapping[Path, Path], hidden: set[Path], mounts: Collection[Path]
+def _safe_replacements(
+    replacements: Mapping[Path, Path], hidden: set[Path], mounts: Collection[Path]
 ) -> dict[Path, Path]:
-    """Return the stand-ins that can be mounted safely.
+    """Return the replacements that can be mounted safely.
 
-    `bwrap` would follow a link out of the sandbox, and cannot add a mount inside a stand-in.
+    `bwrap` would follow a link out of the sandbox, and cannot add a mount inside a replacement.
     """
     return {
         path: other
-        for path, other in stand_ins.items()
+        for path, other in replacements.items()
         if path in hidden
         and existing([other]) == {other}
         and other.is_dir() == path.is_dir()

@@ -106,7 +106,7 @@ def temporary_folders(turn_id: str) -> list[Path]:
 def probe() -> list[str]:
     """Return a command that succeeds if the system accepts every kind of rule that is used."""
     paths: dict[Path, Access] = {Path("/"): "read", Path("/private/tmp"): "none"}
-    return command(["/usr/bin/true"], paths, ports=[1], variable="PROBE", loopback_but=[2])
+    return command(["/usr/bin/true"], paths, ports=[1], variable="PROBE", all_loopback_except=[2])
 
 
 def command(
@@ -115,12 +115,12 @@ def command(
     *,
     ports: Sequence[int],
     variable: str,
-    loopback_but: Collection[int] | None = None,
+    all_loopback_except: Collection[int] | None = None,
 ) -> list[str]:
     """Return `argv` in the sandbox, with a private TMPDIR and `variable` set.
 
     Of nested `paths`, the innermost decides. It may connect to the loopback `ports`. With
-    `loopback_but`, it may listen, and connect to all loopback ports except those.
+    `all_loopback_except`, it may listen, and connect to all loopback ports except those.
     """
     rules = [_BASE]
     parameters = []
@@ -133,9 +133,11 @@ def command(
         parameters += ["-D", f"L{number}={parent}"]
         rules.append(f'(allow file-read* (literal (param "L{number}")))')
     rules += _rules("TMP", "write")
-    if loopback_but is not None:
+    if all_loopback_except is not None:
         rules.append(_LOOPBACK)
-        rules += [_port_rule("deny", one) for one in sorted(loopback_but) if one not in ports]
+        rules += [
+            _port_rule("deny", one) for one in sorted(all_loopback_except) if one not in ports
+        ]
     rules += [_port_rule("allow", port) for port in dict.fromkeys(ports)]
     profile = "\n".join([*rules, _NO_NODE])
     return ["/bin/sh", "-c", _WITH_TMP, PROGRAM, variable, *parameters, "-p", profile, "--", *argv]

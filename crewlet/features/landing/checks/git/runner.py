@@ -241,7 +241,7 @@ class CheckRunner:
             env={},
             readable=(checkout.clone.path,),
             writable=(checkout.path,),
-            stand_ins={path: checkout.path / name for path, name in hidden.items()},
+            replacement_mounts={path: checkout.path / name for path, name in hidden.items()},
         )
         agents = structs.replace(self.agents, private=(*self.agents.private, *hidden))
         async with AsyncExitStack() as stack:
