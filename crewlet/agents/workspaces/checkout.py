@@ -6,6 +6,10 @@ work of all.
 A turn can write to `.git`. So before the node runs git here, it writes the git configuration anew
 (`Tree.sanitize`). What the node must remember about a checkout is in files beside its folder, such
 as `NAME.refusal`.
+
+Before each turn, the checkout follows the repository as far as that loses no work. The ref PUSHED
+has its last commit that is known to have reached the repository. Only later commits count as work
+that could be lost, even if the remote branch was deleted or rewritten since.
 """
 
 import asyncio
@@ -121,8 +125,9 @@ class Behind(GitFailed):
 class Checkout:
     """The checkout at `path`. Use it only while no process of a turn runs in it.
 
-    `env` has the git credentials, `base` names the base branch, and `Tree` explains `one_host`.
-    Methods raise GitFailed, Damaged, SeatBlocked and OSError.
+    `env` has the git credentials, `base` names the base branch, and `one_host` keeps Git LFS and
+    submodules to the repository's own server. Methods raise GitFailed, Damaged, SeatBlocked and
+    OSError.
     """
 
     def __init__(
@@ -150,7 +155,7 @@ class Checkout:
         self.fetched_head = ""
         """The branch's commit in the repository at the last `create` or `update`."""
         self.starts: tuple[str, ...] = ()
-        """The base's commit at the last `create` or `update`, and those of the turn before."""
+        """Commits of the base on which the work may build: the present one, and the last turn's."""
         self.has_base = False
         """Whether the last `create` or `update` left the checkout with all commits of the base."""
 
@@ -189,20 +194,22 @@ class Checkout:
         await remove_stale_locks(tree.git_dir, self.path)
         await Snapshot(tree, branch).restore()
         await self._undo_half_move()
-        seen = await tree.commit_of(refs.ORIGIN + branch)
-        if seen and await self._contains("HEAD", seen):
-            await tree.git("update-ref", PUSHED, seen)
-        if fetched.has_forge:  # it would be the pull request's title, and CI may lint each commit
+        old_remote = await tree.commit_of(refs.ORIGIN + branch)
+        if old_remote and await self._contains("HEAD", old_remote):
+            await tree.git("update-ref", PUSHED, old_remote)
+        # The node's commit "Keep unfinished work" must not reach a forge. It would become the pull
+        # request's title, and CI may lint each commit's message.
+        if fetched.has_forge:
             await self._uncommit_edits()
-        return await self._follow(fetched, seen)
+        return await self._follow(fetched, old_remote)
 
     async def _follow(
-        self, fetched: FetchedRefs, seen: str = "", *, is_empty: bool = False
+        self, fetched: FetchedRefs, old_remote: str = "", *, is_empty: bool = False
     ) -> list[str]:
         """Bring the checkout up to date with the remote, and return notes for the agent.
 
-        The tree must have been sanitized. `seen` is the remote branch's commit as the last turn
-        left it. `is_empty` says that nothing is checked out yet.
+        The tree must have been sanitized. `old_remote` is the remote branch's commit as the last
+        turn left it. `is_empty` says that nothing is checked out yet.
         """
         tree = self._tree
         branch = self.origin.branch
@@ -211,28 +218,28 @@ class Checkout:
         earlier = await asyncio.to_thread(refs.tips, tree.git_dir, fetched.base)
         self.starts = tuple(filter(None, (*earlier, upstream.base)))
         names = {"branch": branch, "base": fetched.base, "default": fetched.default}
-        await asyncio.to_thread(refs.lend, tree.git_dir, _lent(fetched, upstream), **names)
-        found = (
+        await asyncio.to_thread(refs.lend, tree.git_dir, _remote_refs(fetched, upstream), **names)
+        before = (
             CheckoutState(head="", on=branch)
             if is_empty
-            else await self._read_state(upstream, seen)
+            else await self._read_state(upstream, old_remote)
         )
-        work = self._merged_work(fetched)
-        copy = ""
-        if work and found.on == branch and await work.outdates(found.head):
+        merged = self._merged_work(fetched)
+        copy = ""  # a local branch that keeps the commits, if they were amended after the merge
+        if merged and before.on == branch and await merged.outdates(before.head):
             # The branch's work has been merged, so the checkout leaves those commits behind.
-            if await work.was_rewritten(found.head, f"--glob={PUSHED}*"):
-                copy = copy_name(branch, found.head)
-                await tree.git("update-ref", HEADS + copy, found.head)
+            if await merged.was_rewritten(before.head, f"--glob={PUSHED}*"):
+                copy = copy_name(branch, before.head)
+                await tree.git("update-ref", HEADS + copy, before.head)
             has_lfs_files = await tree.fetch_lfs(upstream.target)
-            moved = await self._leave_merged(work, upstream)
+            moved = await self._leave_merged(merged, upstream)
             head = await self._head()
         else:
-            move = await self._move_for(found, upstream)
-            lacks_lfs = is_empty and LFS not in await self.clone.attributes(upstream.target)
-            has_lfs_files = move == "stay" or lacks_lfs or await tree.fetch_lfs(upstream.target)
+            move = await self._move_for(before, upstream)
+            uses_no_lfs = is_empty and LFS not in await self.clone.attributes(upstream.target)
+            has_lfs_files = move == "stay" or uses_no_lfs or await tree.fetch_lfs(upstream.target)
             moved = move != "stay" and await self._move(move, upstream.target)
-            head = upstream.target if moved else found.head
+            head = upstream.target if moved else before.head
         if head and is_empty:
             refs.create(tree.git_dir, PUSHED, head)
             self._made_at = head
@@ -240,11 +247,11 @@ class Checkout:
             await tree.git("update-ref", PUSHED, head)
         lacks = await self._lacks(head, upstream)
         self.has_base = not lacks.base
-        notes = list(notes_on(found, upstream, lacks, moved=moved))
+        notes = list(notes_on(before, upstream, lacks, moved=moved))
         if copy and moved:
             notes.append(rewritten_note(f"the local branch {copy}"))
-        if work and await work.outdates(head):
-            notes.append(outdated_note(fetched.base, work.merge.head))
+        if merged and await merged.outdates(head):
+            notes.append(outdated_note(fetched.base, merged.merge.head))
         if moved and self._exempt:
             notes.append(attributes.note_on(self._exempt))
         if not has_lfs_files:
@@ -295,7 +302,7 @@ class Checkout:
         return not await (await self._sanitized_tree()).succeeds("fsck", "--no-dangling")
 
     def rest(self) -> None:
-        """Make the checkout small until its next turn."""
+        """Drop the remote branches that the checkout does not need until its next turn."""
         refs.take_back(self.path / ".git", (self.origin.branch, self._base))
 
     async def push(self, env: Mapping[str, str], *, force: bool) -> str:
@@ -661,8 +668,8 @@ class Checkout:
             return not await work.later_commits(pushed)
         return await self._contains(base, pushed)
 
-    async def _read_state(self, upstream: Upstream, seen: str) -> CheckoutState:
-        """Describe the checkout before it follows. `seen` is the remote branch at the last turn."""
+    async def _read_state(self, upstream: Upstream, old_remote: str) -> CheckoutState:
+        """Describe the checkout before it follows. `old_remote` is as in `_follow`."""
         options = ("--branch", "--no-ahead-behind", "-uno", "--ignore-submodules=all")
         lines = (await self._tree.git("status", "--porcelain=v2", *options)).split("\n")
         facts = dict(line[2:].split(" ", 1) for line in lines if line.startswith("# "))
@@ -673,14 +680,14 @@ class Checkout:
             on=facts["branch.head"],
             changed=len(facts) < len(lines),
             own=await self._count(head, f"--glob={PUSHED}*", *known),
-            deleted=bool(seen) and not upstream.pushed,
-            rewritten=bool(seen and upstream.pushed)
-            and not await self._contains(upstream.pushed, seen),
+            deleted=bool(old_remote) and not upstream.pushed,
+            rewritten=bool(old_remote and upstream.pushed)
+            and not await self._contains(upstream.pushed, old_remote),
         )
 
-    async def _move_for(self, found: CheckoutState, upstream: Upstream) -> Move:
-        move = move_of(found, upstream)
-        diverged = move == "fast-forward" and not await self._contains(upstream.target, found.head)
+    async def _move_for(self, before: CheckoutState, upstream: Upstream) -> Move:
+        move = move_of(before, upstream)
+        diverged = move == "fast-forward" and not await self._contains(upstream.target, before.head)
         return "stay" if diverged else move
 
     async def _move(self, move: Move, target: str) -> bool:
@@ -746,12 +753,12 @@ class Checkout:
         return commit == later or await self._tree.succeeds(*ancestor)
 
 
-def _lent(fetched: FetchedRefs, upstream: Upstream) -> dict[str, str]:
+def _remote_refs(fetched: FetchedRefs, upstream: Upstream) -> dict[str, str]:
     """The refs of the bare clone, named as in a checkout."""
-    lent = {name: one for name, one in fetched.refs.items() if name.startswith(TAGS)}
+    named = {name: one for name, one in fetched.refs.items() if name.startswith(TAGS)}
     for name, commit in fetched.refs.items():
         if name.startswith(HEADS):
-            lent[refs.ORIGIN + name.removeprefix(HEADS)] = commit
+            named[refs.ORIGIN + name.removeprefix(HEADS)] = commit
     if upstream.pull:
-        lent[f"refs/remotes/{upstream.pull_name}"] = upstream.pull
-    return lent
+        named[f"refs/remotes/{upstream.pull_name}"] = upstream.pull
+    return named

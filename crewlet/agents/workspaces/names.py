@@ -1,8 +1,10 @@
 """Names the node's folders for each repository, so that they are found again after a move.
 
-A repository's clone, its checkouts and its remembered base have the digest of its URL in their
-names. For one on this machine that is a path, which changes when the company's folder is moved.
-So a file notes where each lies beside the company, and a repository in that place keeps the name.
+A repository's clone, its checkouts and the file that remembers its base branch have the digest of
+its URL in their names. The URL of a repository on this machine is a path, which changes when the
+company's folder is moved. So `repositories.json` stores each name with the repository's path
+relative to the company's folder. After a move, the repository at the same relative path keeps that
+name.
 
 No folder is renamed, because programs and installed packages know their checkout by its path.
 """
@@ -69,7 +71,10 @@ class RepositoryNames:
         return name
 
     def portable_name(self, url: str) -> str:
-        """Return a name for the place beside the company, which needs no file to survive a move."""
+        """Return a name made from the repository's path relative to the company's folder.
+
+        Unlike `name_of`, it stays the same after a move even without `repositories.json`.
+        """
         return f"at-{digest(os.path.relpath(folder_of(url) or url, self._folder))}"
 
     def url_named(self, name: str) -> str:
@@ -84,7 +89,8 @@ class RepositoryNames:
         found = [here for url in dict.fromkeys(urls) if (here := self._location(url))]
         if self._stored is None:
             self._claim_only_base(found)
-        # Those that have stayed come first, so that a new one in their old place gets no name.
+        # Repositories whose URL is unchanged come first, which updates their relative paths. A new
+        # repository at one of the old relative paths would otherwise take that one's name.
         stayed = {one.url for one in self._known.values()}
         for here in sorted(found, key=lambda one: one.url not in stayed):
             self._known[self.name_of(here.url)] = here
@@ -102,7 +108,7 @@ class RepositoryNames:
         return Location(url, os.path.relpath(path, self._folder))
 
     def _in_checkouts(self) -> Iterator[tuple[str, Location]]:
-        """Without the file, learn from the checkouts where the repositories were.
+        """Without `repositories.json`, learn from the checkouts where the repositories were.
 
         Each borrows its objects by an absolute path, which shows where the data folder was.
         """
@@ -118,10 +124,11 @@ class RepositoryNames:
                     yield file.stem.rpartition("-")[2], Location(url, relative)
 
     def _claim_only_base(self, found: Collection[Location]) -> None:
-        """Give the only base without a repository to the only repository without a base.
+        """Match the only base branch file without a repository to the only repository without one.
 
-        Without the file and without a checkout, nothing else says that they belong together. The
-        base would otherwise become whichever branch the repository's owner has checked out.
+        Without `repositories.json` and without a checkout, nothing else says that they belong
+        together. The base would otherwise become whichever branch the repository's owner has
+        checked out.
         """
         bases = {path.name for path in self._file.parent.glob("*") if "." not in path.name}
         names = {self.name_of(one.url): one for one in found}
