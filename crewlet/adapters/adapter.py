@@ -3,6 +3,10 @@
 It does what is the same for every framework: it opens the turn's log, stops the run if the turn
 must stop, and turns the run's output or error into an outcome. Each subclass supplies `drive` and
 `ending_of`.
+
+A framework turns the exception of a tool into text for its model. So if the turn must end during a
+call, as for an approval or a lost seat, that error is kept in `run.halt`. It then outranks whatever
+the framework returns or raises.
 """
 
 import asyncio
@@ -43,7 +47,10 @@ class Adapter(ABC):
 
     @cached_property
     def _untagged(self) -> set[str]:
-        """The models that `Words` has seen begin an answer with thinking but no opening tag."""
+        """The models that begin an answer with thinking, but without its opening tag.
+
+        It is shared between runs, so that a later draft hides that thinking from its start.
+        """
         return set()
 
     @abstractmethod
@@ -56,12 +63,15 @@ class Adapter(ABC):
 
     async def __call__(self, turn: Turn) -> Outcome:
         session = await agent_session(turn, for_model=True)
+        # A user's handler may call several adapters, each inside a `turn.step`. Such a call has a
+        # `call_id`, under which its answer is logged. Without one, the answer ends the turn.
         async with adapter_call(session, self) as call_id:
             if (answer := logged_answer(session.log, call_id)) is not None:
                 return Ack(answer or None)
             work = partial(self._work, turn, session, call_id)
             outcome = await unless_stopped(turn, session.log, work)
-        if call_id and not isinstance(outcome, Ack):  # or the step would store it as its value
+        # Inside a step, a failure is raised. If it were returned, the step would store it.
+        if call_id and not isinstance(outcome, Ack):
             raise Unanswered(outcome)
         return outcome
 
@@ -125,7 +135,7 @@ class Adapter(ABC):
             return None
         if ending := error if isinstance(error, NoAnswer) else self.ending_of(error):
             return await _without_answer(run, ending)
-        if not run.meter.has_failed:
+        if not run.meter.has_failed:  # the error is not that of a model request
             return None
         failure = classified(error)
         if failure.cause == "unknown" and not failure.is_invalid:

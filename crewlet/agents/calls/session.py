@@ -2,6 +2,10 @@
 
 Every tool call of a turn goes through its session. `seat_tools` decides which tools the turn may
 use, `execution` makes each call, and `event_rows` writes the turn's events into the log.
+
+A retry of a turn may make a writing call that an earlier attempt has made already. Whether it gets
+the logged result or a new call depends on whether the caller had seen that result. `told` tracks
+this. The caller is the model loop, an agent program through MCP, or a user's code.
 """
 
 import asyncio
@@ -77,7 +81,7 @@ class AgentSession:
         )
         self.log = ConversationLog(for_model=self._has_model, accepted=self._accepted)
         self._runs_program = self._has_model and not runs_model(turn)
-        self._new: Turn | None = None
+        self._with_new_events: Turn | None = None
         """The turn with only the events that this attempt has added to the log."""
         self._opening = asyncio.Lock()
         self._noting = asyncio.Lock()
@@ -122,7 +126,7 @@ class AgentSession:
 
     @property
     def told(self) -> frozenset[int]:
-        """The positions of the writes whose outcome the caller has got in this attempt."""
+        """The log positions of the writes whose outcome this attempt has returned to a caller."""
         return frozenset(self._executor.told)
 
     def start_over(self) -> None:
@@ -143,8 +147,11 @@ class AgentSession:
             return
         self._has_model = True
         await self._drop_expired(self._now())
-        if self._new is not None and self._agents is not None:  # a hook has opened the log
-            for row in await rows_before(self._new, self.log.state, "", self._agents.threads):
+        if self._with_new_events is not None and self._agents is not None:
+            # A hook has opened the log already, without the background that a model needs.
+            for row in await rows_before(
+                self._with_new_events, self.log.state, "", self._agents.threads
+            ):
                 await self.log.stage(row)
 
     async def open(self, render: Callable[[Turn], str], *, flush: bool = True) -> None:
@@ -159,36 +166,41 @@ class AgentSession:
             turn = self._turn
             state = self.log.state
             now = self._now()
-            rows = None
-            first = None
+            stored_log = None  # these three stay None if the log is only in memory
+            first_of_new_log = None
             cancelled = None
             start_row = partial(next_start, for_model=self._has_model)
             if self._store is not None and (context := self._context) and self._agents:
                 with self.log.guarded():
-                    # A user's code may have asked a colleague without opening a log, and then has
-                    # left no origin. Its reply counts as an insider's, unless the reply itself is
-                    # marked.
+                    # The origin names the log that this turn continues. A user's code may have
+                    # asked a colleague without opening a log, and then has stored none. The reply
+                    # counts as an insider's, unless the reply itself is marked as an outsider's.
                     self._origin = await origin_of(self._store, turn, insiders=not self._has_model)
                     name = self._origin.conversation
                     logs = logs_of(self._agents)
-                    rows = await logs.open(turn.seat.handle, name, context.fence, self.event_ids)
+                    stored_log = await logs.open(
+                        turn.seat.handle, name, context.fence, self.event_ids
+                    )
                 affordable = await affordable_bytes(self._agents.company(), turn.seat.handle)
-                first = partial(first_row, logs, turn, name, now, affordable)
+                first_of_new_log = partial(first_row, logs, turn, name, now, affordable)
                 start_row = partial(start_row, retention=logs.retention, affordable=affordable)
                 cancelled = partial(has_cancelled, self._store, turn.seat.handle)
             ids, sent_at = self.event_ids, sent_times(turn)
-            await self.log.open(rows, turn.turn_id, ids, now, first, start_row, cancelled, sent_at)
+            await self.log.open(
+                stored_log, turn.turn_id, ids, now, first_of_new_log, start_row, cancelled, sent_at
+            )
             await self._drop_expired(now)
             new = tuple(event for event in turn.events if event.id not in state.event_ids)
             if new:
-                self._new = replace(turn, events=new)
+                self._with_new_events = replace(turn, events=new)
                 events = EventRows(turn, self.log, self._origin, for_model=self._has_model)
-                await events.stage(self._new, render)
+                await events.stage(self._with_new_events, render)
             if flush:
                 await self.log.flush()
             self._opened = True
 
     async def _accepted(self) -> None:
+        """Record that the turn's task has begun, so that it can no longer expire."""
         if self._context is not None and (accepted := self._context.state.accepted):
             await accepted()
 
@@ -238,12 +250,13 @@ class AgentSession:
     ) -> ToolResult | Parked:
         """Make a call if the rules allow it. A refusal or a failure is returned as a result.
 
-        If the call is open in the log, its result is appended.
+        If the model's message with this call is in the log, the result is appended there too.
 
         - `source`: provides a tool that is not offered to models and is exempt from the turn's
           limit.
         - `whole`: leave a long result uncut.
-        - `told`: for a call that has waited, the value of `self.told` when the call was chosen.
+        - `told`: for a call that has waited, the value of `self.told` when the call was chosen. An
+          outcome that was returned since then cannot have been the reason for this call.
         - `context`: the messages of a calling model, if they are not the log's.
 
         Raises ToolsUnavailable and TurnStopped, and the errors of the log.

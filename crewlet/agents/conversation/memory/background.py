@@ -78,24 +78,25 @@ async def rows_before(
     state: LogState,
     text: str,
     threads: Sequence[ReadThread],
-    told: Mapping[str, str] | None = None,
+    persons_texts: Mapping[str, str] | None = None,
 ) -> list[Row]:
     """Return the rows with background to log before `text`, which presents the turn's events.
 
     That may be the item's description, unread posts of its thread, a notice of a person's edit, or
-    a hint that something is not shown. `threads` are the readers to try. `told` has the item's
-    texts that reach the model together with `text` as a person's words.
+    a hint that something is not shown. `threads` are the readers to try. `persons_texts` has the
+    parts of `text` that a person has written in the item, by their ids. They are noted, so that
+    they still count as instructions if they are read again later.
     """
     is_first = not state.earlier and {one.id for one in turn.events}.issuperset(state.event_ids)
     if not is_first and _may_lack_comments(turn, state):
         return [
             *await _item_again(turn, state, text, threads),
-            *_authorship_notes(state, told, Thread()),
+            *_authorship_notes(state, persons_texts, Thread()),
         ]
-    rewritten = await _rewritten(turn, state, text, threads)
+    edit_rows = await _rows_on_edits(turn, state, text, threads)
     if not any(event.type == types.EXTERNAL_NOTIFICATION for event in turn.events):
         is_chat = turn.conversation.conversation_identity and turn.work_item is None
-        return [_missing(NO_PAST, stays=True)] if is_first and is_chat else rewritten
+        return [_hint_of_missing(NO_PAST, stays=True)] if is_first and is_chat else edit_rows
     description = next((one.description for one in turn.events[::-1] if one.description), "")
     thread: Thread | None = Thread()
     missing = ""
@@ -112,13 +113,13 @@ async def rows_before(
     elif is_first and turn.events[-1].source in CHATS:
         missing = missing or NO_PAST
     rows = _as_background(parts)
-    rows += [*rewritten, *_authorship_notes(state, told, thread)]
+    rows += [*edit_rows, *_authorship_notes(state, persons_texts, thread)]
     if thread.last:
         rows.append(Note(key=READ_UP_TO, text=" ".join([*read_ids, thread.last][-KEPT_READ_IDS:])))
-    return [*rows, _missing(missing, stays=is_first)] if missing else rows
+    return [*rows, _hint_of_missing(missing, stays=is_first)] if missing else rows
 
 
-async def _rewritten(
+async def _rows_on_edits(
     turn: Turn, state: LogState, text: str, threads: Sequence[ReadThread]
 ) -> list[Row]:
     """Return the rows that tell the model of a person's edit of the item's title or description.
@@ -149,12 +150,12 @@ def _edit_notices(state: LogState, item: Thread) -> list[Row]:
     return [Said(message=user_message(text, meta)) for text in notices if text not in hints]
 
 
-def _authorship_notes(state: LogState, told: Mapping[str, str] | None, item: Thread) -> list[Note]:
+def _authorship_notes(state: LogState, texts: Mapping[str, str] | None, item: Thread) -> list[Note]:
     """Return the notes that record which of the item's texts a person has written."""
-    return orders.noted(state.notes, orders.with_fields(told, item)) if told else []
+    return orders.noted(state.notes, orders.with_fields(texts, item)) if texts else []
 
 
-def _missing(text: str, *, stays: bool) -> Said:
+def _hint_of_missing(text: str, *, stays: bool) -> Said:
     """Return a hint that something is not shown. With `stays`, later turns keep the hint."""
     return Said(message=user_message(text, Metadata(kind="hint", stays=stays)))
 
@@ -170,9 +171,10 @@ def _may_lack_comments(turn: Turn, state: LogState) -> bool:
     if any(event.metadata.get("reason") == "assigned" for event in turn.events):
         return True
     metas = map(metadata_of, state.messages)
-    # Such metadata is on a text that was fetched anew, and whose turn is still kept whole.
-    is_read = any(meta.background and meta.renewed and not meta.alone for meta in metas)
-    return not is_read and gap_in(state.messages) is not None
+    # `_item_again` marks its texts as `background` and `renewed`. One that is `alone` has outlasted
+    # its turn or a compaction, so more may have been lost since it was read.
+    was_read_again = any(meta.background and meta.renewed and not meta.alone for meta in metas)
+    return not was_read_again and gap_in(state.messages) is not None
 
 
 async def _item_again(
@@ -180,7 +182,7 @@ async def _item_again(
 ) -> list[Row]:
     """Read the item again, and return rows for the texts of it that the log lacks."""
     if (thread := await _read(turn, threads)) is None:
-        return [_missing(NOT_READ, stays=False)]
+        return [_hint_of_missing(NOT_READ, stays=False)]
     others = [post for post in thread.posts if post.by != turn.seat.handle]
     posts = _missing_posts(others, state, text)
     gap = gap_in(state.messages)
@@ -208,7 +210,7 @@ def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str,
 def _comments_again(
     state: LogState, posts: Sequence[Post], room: int
 ) -> list[tuple[str, Metadata]]:
-    """Return these posts as texts with their metadata. Neighbours alike in it are joined."""
+    """Return these posts as texts with their metadata. Equal metadata joins neighbours."""
 
     def meta(part: tuple[str, Post | None]) -> Metadata:
         shown, post = part
@@ -222,7 +224,7 @@ def _comments_again(
 
 
 def _metadata_for(text: str, words: str, by: str, max_chars: int = MAX_THREAD_CHARS) -> Metadata:
-    """Return the mark for a text that is read again. `words` is the part that a person wrote.
+    """Return the metadata of a text that is read again. `words` is the part that a person wrote.
 
     The text is trusted only if it consists of those words alone, as when it first arrived.
     Otherwise it is shown as data, and the person's words are repeated after it.
@@ -248,23 +250,23 @@ def _missing_posts(posts: Sequence[Post], state: LogState, new: str) -> list[Pos
     never shown.
     """
     known = _plain(" ".join([new, *_inputs(state)]))
-    told = _plain(orders.told_in(state.messages))
+    instructions = _plain(orders.told_in(state.messages))
     refused = _refused_text(state)
     lacking: list[Post] = []
     for post in posts:
         text = _plain(post.text)
-        is_doubtful = bool(lacking) and len(text) <= SHORT_POST_CHARS
+        may_withdraw = bool(lacking) and len(text) <= SHORT_POST_CHARS
         words = f" {text} "
         was_refused = words[:KNOWN_BY_CHARS] in f" {refused} "
-        is_untold = _lacks(told, orders.words_of(state.notes, post.id, post.typed))
-        if (is_doubtful or is_untold or words not in f" {known} ") and not was_refused:
+        is_only_data = _lacks(instructions, orders.words_of(state.notes, post.id, post.typed))
+        if (may_withdraw or is_only_data or words not in f" {known} ") and not was_refused:
             lacking.append(post)
     return lacking
 
 
 def _description_to_add(state: LogState, text: str, description: str) -> list[tuple[str, Metadata]]:
     """Return the description as a text to add, unless the model has it or it was refused."""
-    if not description or _has(state, text, description):
+    if not description or _has_description(state, text, description):
         return []
     was_refused = _plain(description)[:KNOWN_BY_CHARS] in _refused_text(state)
     return [] if was_refused else [_described(description, Metadata())]
@@ -377,7 +379,7 @@ def _not_sent(turn: Turn, description: str) -> str:
     return NO_COMMENTS if description else NO_DESCRIPTION
 
 
-def _has(state: LogState, text: str, description: str) -> bool:
+def _has_description(state: LogState, text: str, description: str) -> bool:
     """Whether the last description that the model reads is this one."""
     wanted = _plain(description)
     if wanted in _plain(text):

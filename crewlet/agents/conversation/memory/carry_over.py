@@ -56,7 +56,14 @@ def next_start(
 ) -> Start:
     """Return the row that starts the next turn. A log that no model reads keeps only summaries.
 
-    `affordable` is how many bytes of earlier turns the seat's limits pay for."""
+    `affordable` is how many bytes of earlier turns the seat's limits pay for. The row's messages
+    have one of three forms:
+
+    - All turns with their tool calls, while they follow each other closely. The start of the
+      request then stays the same, so the provider's cache serves it.
+    - What was said in the older turns, and the last turn with its tool calls.
+    - Only what was said, if the last turn has no answer from a model, or was refused.
+    """
     if (start := state.start) is None:
         return Start(at=now)
     since = min(now - retention, start.at)  # the last turn never counts as expired
@@ -68,17 +75,18 @@ def next_start(
         return row
     older, last = _split_at_last_turn(state, start)
     # The last turn keeps its calls and results only if a model has answered it, without a refusal.
-    is_whole = state.answer is not None and state.rounds > 0 and not state.refused
-    if is_whole and _stays_whole(state, start, now) and _is_current(older, since):
+    keeps_last_calls = state.answer is not None and state.rounds > 0 and not state.refused
+    if keeps_last_calls and _stays_whole(state, start, now) and _is_current(older, since):
         return replace(row, previous=(*older, *last), whole=len(earlier))
     dialogue = said_in(_without_renewed(older))
     last = _without_renewed(last)
-    if not is_whole:
+    if not keeps_last_calls:
         dialogue = refusals.without_suspects([*dialogue, *said_in_turn(state)], earlier)
         last = []
-    listed = earlier[:-1] if is_whole else earlier
+    # The writes of turns that have lost their tool calls are listed, so that none is repeated.
+    without_calls = earlier[:-1] if keeps_last_calls else earlier
     kept = fit_dialogue(dialogue, room_for(affordable, earlier), since)
-    writes = _writes([one for one in listed if one.at >= since], kept)
+    writes = _writes([one for one in without_calls if one.at >= since], kept)
     return replace(row, previous=(*kept, *writes, *last), whole=len(earlier))
 
 
@@ -88,15 +96,16 @@ def expiry(state: LogState, now: datetime, retention: timedelta) -> Replaced | N
         return None
     since = min(now - retention, start.at)
     dates = (metadata_of(one).said_at for one in state.messages)
-    ends = [count for count, at in enumerate(dates, 1) if at and at < since]
-    if not ends:
+    expired_counts = [count for count, at in enumerate(dates, 1) if at and at < since]
+    if not expired_counts:
         return None
-    old = state.messages[: max(state.turn_index, *ends)]
+    old = state.messages[: max(state.turn_index, *expired_counts)]
     kept = fit_dialogue(said_in(old), MAX_BYTES, since)
-    own = old[state.turn_index :]
-    # A summary has expired with its oldest text.
-    if any(metadata_of(one).kind == "summary" for one in own):
-        meta = Metadata(kind="summary", progress=progress_in(own), said_at=start.at)
+    of_this_turn = old[state.turn_index :]
+    # The summary of a compaction expires with the oldest text that it may repeat. The turn still
+    # needs its progress and its list of writes, so a notice with those replaces it.
+    if any(metadata_of(one).kind == "summary" for one in of_this_turn):
+        meta = Metadata(kind="summary", progress=progress_in(of_this_turn), said_at=start.at)
         kept.insert(0, user_message(f"{NO_SUMMARY}\n{writes_text(state.writes.values())}", meta))
     return Replaced(count=len(old), messages=tuple(kept))
 
@@ -106,12 +115,14 @@ def said_in_turn(state: LogState, *, is_running: bool = False) -> list[Message]:
     if (start := state.start) is None:
         return []
     _, last = _split_at_last_turn(state, start)
+    # Texts that were only read again, such as an item's description, are not blamed for a refusal,
+    # unless several refusals have followed each other.
     if not refusals.may_be_old_text(state.earlier):
         last = _without_renewed(last)
     last = _without_renewed(refusals.without_refused(last, state.refused))
     if last and state.answer is None:
         last += [] if is_running else [remark(UNFINISHED)]
-    elif last and not state.rounds:
+    elif last and not state.rounds:  # a program or a user's code has given the answer
         last.append(own_answer(state.answer or ""))
     return said_in(dated(last, start.at))
 
@@ -215,15 +226,15 @@ def _without_texts(turn: TurnSummary, *, is_expired: bool) -> TurnSummary:
 
 def _writes(turns: Sequence[TurnSummary], kept: Sequence[Message]) -> list[Message]:
     """List the writing calls of these turns, except those that `kept` has as successful calls."""
-    told = "\n".join(one["content"] for one in kept if metadata_of(one).own)
+    mentioned = "\n".join(one["content"] for one in kept if metadata_of(one).own)
     parts = []
     for turn in turns:
-        untold = (
+        unmentioned = (
             write
             for write in turn.writes
-            if write.status != "succeeded" or f"{write.tool} {write.arguments}" not in told
+            if write.status != "succeeded" or f"{write.tool} {write.arguments}" not in mentioned
         )
-        if text := writes_text(untold):
+        if text := writes_text(unmentioned):
             parts.append(f"# Turn of {turn.at:%Y-%m-%d %H:%M} UTC\n{text}")
     if not parts:
         return []

@@ -1,7 +1,9 @@
 """Reads, writes and packs one conversation's log.
 
 New rows are stored one by one in the bucket `open`, under the seat's lease. Later each turn is
-packed into one compressed segment. This package's docstring has the keys.
+packed into one compressed segment, which expires. So a log is its last segment and the open rows
+after it. A turn that is packed before its end also gets a copy that never expires, because it may
+wait longer than the retention. This package's docstring has the keys.
 """
 
 import asyncio
@@ -36,10 +38,10 @@ ERASE_AFTER_S: Final = 60.0
 from a leader that was deposed seconds ago; it then still finds the rows."""
 
 FRESH_S: Final = ERASE_AFTER_S / 2
-"""The time within which a read of the log must end.
+"""The time within which a read of the log must end, or it might miss rows that were packed.
 
-For as long after the read began, a write need not check that its key is free: the broker refuses a
-second write of a key for at least a minute.
+It also spares a read before each write. The broker refuses a second write of a key for at least a
+minute. So within this time after a read or a write began, the next key is free or the write fails.
 """
 
 DIGEST_PREFIX_CHARS: Final = 10
@@ -86,7 +88,7 @@ class Transcript:
 
     def __init__(
         self,
-        keeping: LogStorage,
+        storage: LogStorage,
         handle: str,
         conversation: str,
         fence: Fence | None = None,
@@ -94,8 +96,8 @@ class Transcript:
         on_end: Callable[[Transcript], None] = lambda transcript: None,
         event_ids: Collection[str] = (),
     ) -> None:
-        self._keeping = keeping
-        self._store = store = keeping.store
+        self._storage = storage
+        self._store = store = storage.store
         self._conversation = conversation
         self._on_end = on_end
         self._event_ids = event_ids
@@ -103,19 +105,19 @@ class Transcript:
         self._segments = Segments(store, self.key)
         self._copies = Copies(store, self.key)
         self._open = FencedValues(store, OPEN_TURNS, fence)
-        self._packed: Segment | None = None
+        self._packed: Segment | None = None  # the last segment
         self._known: Span | None = None
         """The rows from the start of the last packed turn on."""
-        self._last_key = ""
-        self._ended = False
-        self._fresh_until = 0.0
+        self._last_key = ""  # of the last open row
+        self._ended = False  # whether the latest turn has its `end` row
+        self._fresh_until = 0.0  # see FRESH_S
         self.log_id = secrets.token_hex(12)
         self.last = 0
 
     def copy(self) -> Transcript:
         """Another object for the same log. It has read nothing and does not write rows."""
         handle = self.key.partition(".")[0]
-        return Transcript(self._keeping, handle, self._conversation)
+        return Transcript(self._storage, handle, self._conversation)
 
     async def read(self) -> Numbered:
         """Read the rows from the latest `start`. Raises StoreUnavailable."""
@@ -134,11 +136,13 @@ class Transcript:
 
     async def _load(self) -> None:
         """Read the last segment and the open rows after it, and set `last` and `log_id`."""
-        self._fresh_until = self._keeping.clock.monotonic() + FRESH_S
+        self._fresh_until = self._storage.clock.monotonic() + FRESH_S
         self._packed = packed = await self._segments.last()
         known = await self._rows_before_open()
         listed: list[int] = []
         if known is None:
+            # No segment says where the open rows begin, so they are listed. If all segments have
+            # expired, the log goes on from the copy of its unfinished turn.
             naming = self._store.names(OPEN_TURNS, f"{self.key}.")
             names, copies = await asyncio.gather(naming, self._copies.read())
             listed = positions_in(names)
@@ -163,7 +167,7 @@ class Transcript:
             else:  # the parts of a large value have expired
                 known = None
                 self.last = self.last + 1
-        if self._keeping.clock.monotonic() >= self._fresh_until:
+        if self._storage.clock.monotonic() >= self._fresh_until:
             raise StoreUnavailable("the conversation log took too long to read; try again")
         if has_only_open_rows and self._has_expired(known, ended_at):
             known = None
@@ -178,13 +182,14 @@ class Transcript:
         Open rows have no TTL, and stay if the node stops before it has erased them. The log does
         not count as expired for a message of its last turn, so that a redelivery repeats no write.
         """
-        keeping = self._keeping
-        if ended_at is None or keeping.clock.now() < ended_at + max(keeping.retention, LEAST_AGE):
+        storage = self._storage
+        if ended_at is None or storage.clock.now() < ended_at + max(storage.retention, LEAST_AGE):
             return False
         latest = turns_of(known)[-1:]
         return any(turn.ended and ids_in(turn).isdisjoint(self._event_ids) for turn in latest)
 
     async def _rows_before_open(self) -> Span | None:
+        """Return the rows of the last segment, or None if it has none or they have expired."""
         return None if self._packed is None else await self._segments.rows_of(self._packed)
 
     async def append(self, *rows: Row) -> None:
@@ -196,9 +201,9 @@ class Transcript:
             rows=raw(map(encoded, rows)),
         )
         has_end = span.ended
-        stored = replace(span, ended_at=self._keeping.clock.now()) if has_end else span
+        stored = replace(span, ended_at=self._storage.clock.now()) if has_end else span
         key = f"{self.key}.{span.first}"
-        now = self._keeping.clock.monotonic()
+        now = self._storage.clock.monotonic()
         await self._open.create(key, encoded(stored), free=now < self._fresh_until)
         self._fresh_until = now + FRESH_S
         self._known = joined(self._known, span)
@@ -254,7 +259,7 @@ class Transcript:
                 await self._pack_rows(self._known and edit(self._known))
                 through = max(one.revision for one in open_rows)
                 await store.erase(OPEN_TURNS, f"{self.key}.", through)
-            await self._segments.rewrite(edit, self._keeping.clock.now())
+            await self._segments.rewrite(edit, self._storage.clock.now())
         except Conflict as error:
             raise StoreUnavailable("the log changed while it was rewritten; try again") from error
 
@@ -283,9 +288,9 @@ class Transcript:
         return erasures
 
     async def _pack_rows(self, known: Span | None) -> None:
-        keeping = self._keeping
+        storage = self._storage
         for turn in turns_of(known):
-            await self._pack_turn(turn, keeping.clock.now() + keeping.retention)
+            await self._pack_turn(turn, storage.clock.now() + storage.retention)
 
     def _lacks(self, span: Span) -> bool:
         """Whether the span reaches beyond the last segment."""
@@ -295,6 +300,6 @@ class Transcript:
         if self._lacks(turn):
             await self._copies.follow(turn)
             reached("transcript_before_segment")
-            now = self._keeping.clock.now()
+            now = self._storage.clock.now()
             self._packed = await self._segments.append(turn, self._packed, until, now)
             reached("transcript_after_segment")

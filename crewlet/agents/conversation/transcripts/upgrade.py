@@ -95,7 +95,7 @@ class _Moved(Transcript):
             label = self._packed.label if self._packed else None
             first = label.first if label and label.log_id == old.log_id else 0
             async for turn in _turns(self._old, old, first):
-                await self._pack_turn(turn, turn.starts[-1][1] + self._keeping.retention)
+                await self._pack_turn(turn, turn.starts[-1][1] + self._storage.retention)
         await super()._pack_rows(known)
 
 
