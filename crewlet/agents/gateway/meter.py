@@ -1,8 +1,14 @@
-"""Admits the model requests of one run of a program, within its budgets and `max_cost_usd`.
+"""Admits the model requests of an agent program, within its budgets and `max_cost_usd`.
 
-A `Payment` pays for each request, as for any other model request, and records it as a "round". This
-module adds what a program needs: it makes requests concurrently, retries refused ones, and may
-outlive the node that started it.
+A `Payment` pays for each request, as for any other model request, and records it as a `Round`. This
+module adds what a program such as Claude Code needs:
+
+- It makes requests concurrently, and retries refused ones.
+- One turn's run may start it several times. Each start has a `Meter`, and all share one
+  `Allowance`.
+- It may outlive its node. The next node then adopts the run, and goes on from the saved counts.
+- It may call its provider directly. Then no request is seen here: `hold_money` reserves the whole
+  allowance, and `close` charges what the program reports.
 """
 
 import asyncio
@@ -93,7 +99,7 @@ class Allowance:
 
 
 class Meter:
-    """Admits and counts the model requests of one run of a program.
+    """Admits and counts the model requests of one start of a program.
 
     After one refusal it admits nothing more, and the future `stopped` has the reason. `refusal` is
     then the budget's error, or None for any other cause.
@@ -115,19 +121,19 @@ class Meter:
         self.inputs: list[int] = []
         """The input tokens of each request with tools. The others are a program's side work."""
         self.bad_reason = ""
-        """The finish reason of the latest of those requests, if that is known to be bad."""
+        """The finish reason of the latest of those requests, if it shows a failed answer."""
         self.stopped: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.refusal: BudgetExhausted | None = None
         self._is_detached = is_detached
         # What `hold_money` has reserved, and the basis of an estimate if no usage is reported.
-        self._held: tuple[Reservation, UnfinishedRequest] | None = None
+        self._up_front: tuple[Reservation, UnfinishedRequest] | None = None
         self._began = time.monotonic()
         self.budgets = budgets_for(turn)
         self.phase = phase
         self._turn = turn
         self.allowance = allowance
         self._prices: dict[str, PriceList] = {}
-        self._learning = asyncio.Lock()
+        self._price_lookup = asyncio.Lock()
 
     @property
     def has_budget(self) -> bool:
@@ -186,7 +192,8 @@ class Meter:
         self.rounds.append(made)
         self._on_round(made)
         self.phase.append_round(made, charged=True)
-        # A fall in these counts means a compaction, so an estimate must not be among them.
+        # The caller takes a fall in `inputs` as a sign that the program has summarised its history.
+        # An estimate could look like such a fall, so it is left out.
         if parts is not None and parts.has_tools and made.input_tokens and not made.estimated:
             self.inputs.append(made.input_tokens)
 
@@ -224,7 +231,7 @@ class Meter:
         return paid
 
     async def _prices_of(self, model: str) -> PriceList:
-        async with self._learning:  # or requests side by side would pass MAX_MODELS together
+        async with self._price_lookup:  # or requests side by side would pass MAX_MODELS together
             if model not in self._prices:
                 if len(self._prices) >= MAX_MODELS:
                     raise RunStopped(f"a run may use {MAX_MODELS} models")
@@ -254,7 +261,7 @@ class Meter:
 
     async def hold_money(self, model: str = "") -> None:
         """Reserve `max_usd` once, for a program whose requests pass no gateway."""
-        if self.budgets is None or self._held is not None:
+        if self.budgets is None or self._up_front is not None:
             return
         prices = (await self._prices_of(model)).or_careful(model)
         rate = prices.most_usd(0, 1) or 0.0
@@ -270,7 +277,7 @@ class Meter:
         )
         if rate:  # the estimate stays inside what was granted
             unfinished = structs.replace(unfinished, output_limit=int(held.usd / rate))
-        self._held = held, unfinished
+        self._up_front = held, unfinished
 
     async def close(self, reported: Round | None) -> None:
         """Charge what the gateway could not count, and release what `hold_money` has reserved.
@@ -279,17 +286,19 @@ class Meter:
         unmetered program is estimated from how long it ran.
         """
         rest = Round() if reported is None else self._uncounted(reported)
-        if self._held is not None and reported is None:
-            rest = self._held[1].after(time.monotonic() - self._began)
+        if self._up_front is not None and reported is None:
+            _, unfinished = self._up_front
+            rest = unfinished.after(time.monotonic() - self._began)
             rest = structs.replace(rest, error_kind="")
-        elif self._held is not None and rest.tokens and rest.cost_usd is None:
+        elif self._up_front is not None and rest.tokens and rest.cost_usd is None:
             prices = (await self._prices_of(rest.model)).or_careful(rest.model)
             rest = prices.priced(rest)
         if rest.tokens or rest.cost_usd:
             self.allowance.charge(rest.cost_usd or 0.0)
-            self.phase.append_round(rest, charged=self._held is not None)
-        if self.budgets is not None and self._held is not None:
-            await self.budgets.settle(self._held[0], tokens=rest.tokens, usd=rest.cost_usd or 0.0)
+            self.phase.append_round(rest, charged=self._up_front is not None)
+        if self.budgets is not None and self._up_front is not None:
+            reservation, _ = self._up_front
+            await self.budgets.settle(reservation, tokens=rest.tokens, usd=rest.cost_usd or 0.0)
 
     def _uncounted(self, reported: Round) -> Round:
         """Return the part of the program's own report that the gateway has not counted.

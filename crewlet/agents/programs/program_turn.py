@@ -6,6 +6,11 @@ messages, `tell` for an operator's notes, `remind` if it has written nothing whe
 
 Two kinds of session meet here. An `AgentSession` (always named `session`) has crewlet's log and
 tools. A `ProgramSession` is the program's own stored conversation, which a later start can resume.
+
+A prompt has the turn's messages and the standing texts: the seat's role, the repository's
+instructions and the situation. A resumed session gets only those that have changed. If the program
+takes a system prompt, the role and the instructions go there, where its own summaries do not drop
+them.
 """
 
 import asyncio
@@ -148,7 +153,7 @@ class ProgramTurn:
                 answer=outcome.answer or "",
                 system=self._system,
             )
-            if unread := (queue.unread if (queue := self._notes()) else ()):
+            if unread := (queue.unread if (queue := self._note_queue()) else ()):
                 text = prompt.notes_text(unread)
                 stage = structs.replace(stage, told=tuple(note.id for note in unread))
                 await session.log.append(user_message(text, Metadata(kind="note")))
@@ -178,14 +183,16 @@ class ProgramTurn:
         launcher = self._launcher
         decided = None
         if adopted is None:
-            note = session.log.note(NOTE)
-            known = await asyncio.to_thread(resumable, note, launcher.preset, launcher.home)
-            if known and known.refused and (seat_hold := await self._probe(session, phase)):
+            saved = session.log.note(NOTE)  # the program's session, as JSON
+            resumed = await asyncio.to_thread(resumable, saved, launcher.preset, launcher.home)
+            # The last prompt got no answer and stays in the session. Test the set-up first, so that
+            # each try does not add another copy.
+            if resumed and resumed.refused and (seat_hold := await self._probe(session, phase)):
                 return seat_hold
             writes = session.log.writes_text()
             decided = await self._tools.decided_calls(answered_approvals(self._turn))
-            known = known and known.taken_over_by(session.log)
-            text, stage = await self._first_prompt(session, known, writes, decided)
+            resumed = resumed and resumed.taken_over_by(session.log)
+            text, stage = await self._first_prompt(session, resumed, writes, decided)
             result = await launcher.run(text, stage, phase)
         else:
             stage = adopted.stage
@@ -196,7 +203,8 @@ class ProgramTurn:
             id = stage.session.id
             log.warning("program_session_dropped", seat=handle, session=id, reason=why)
             writes = session.log.writes_text()
-            if decided is None:  # these calls were made before the start, and are only replayed
+            # `start_over` makes a repeated write return its logged result, and not run again.
+            if decided is None:  # the run was adopted, so an earlier attempt has made these calls
                 session.start_over()
                 decided = await self._tools.decided_calls(answered_approvals(self._turn))
             session.start_over()
@@ -216,13 +224,13 @@ class ProgramTurn:
     async def _first_prompt(
         self,
         session: AgentSession,
-        known: ProgramSession | None,
+        resumed: ProgramSession | None,
         writes: str,
         decided: Sequence[DecidedCall],
     ) -> tuple[str, Stage]:
         """Return the prompt and the stage with which the turn's work starts, and save the session.
 
-        `known` is the program's session to resume, or None for a new one. `writes` describes the
+        `resumed` is the program's session to resume, or None for a new one. `writes` describes the
         turn's earlier writing calls, and `decided` has the calls that a person has approved or
         refused.
         """
@@ -231,17 +239,18 @@ class ProgramTurn:
         await session.note_copies("".join(briefing.situation.values()))
         await keep_system(session, standing[prompt.ROLE])
         await keep_tools(session, briefing.definitions)
-        current = known or ProgramSession.new().taken_over_by(session.log)
+        current = resumed or ProgramSession.new().taken_over_by(session.log)
         work = prompt.work_text(
             session.log, current.read, writes, decided, unfinished=current.unfinished
         )
         lasting = self._lasting_instructions(standing)
-        if known is None or not lasting:
+        if resumed is None or not lasting:
             current = structs.replace(current, lasting=prompt.digests(lasting))
-        # Claude Code keeps a session's first system text until a summary, so a change is told too.
+        # Claude Code keeps a session's first system prompt until it summarises. So if the role or
+        # the instructions have changed since, the prompt has their new text too.
         news = prompt.news(standing, current.lasting | current.told)
         text = "\n\n".join([*news, briefing.situation.get(TIME, ""), work])
-        note = session.log.note(NOTE)
+        saved = session.log.note(NOTE)  # restored if the new session turns out to be of no use
         self._turn.checkpoint()
         if not current.told:
             await session.log.set_note(PROGRAM_HAS_READ, "")
@@ -251,11 +260,15 @@ class ProgramTurn:
         )
         self._system = prompt.lasting_text(lasting)
         return text, Stage(
-            name="work", session=current, resume=known is not None, note=note, system=self._system
+            name="work",
+            session=current,
+            resume=resumed is not None,
+            note=saved,
+            system=self._system,
         )
 
     async def _standing_texts(self, briefing: Briefing) -> dict[str, str]:
-        """Return the lasting instructions by topic. A session gets each version once."""
+        """Return the standing texts by topic. A session gets each version once."""
         launcher = self._launcher
         workspace = checkout_for_program(self._turn)
         role = prompt.role_text(
@@ -319,21 +332,21 @@ class ProgramTurn:
         outcome = self._outcome(result)
         return outcome if isinstance(outcome, Misconfigured | Unavailable) else None
 
-    def _notes(self) -> NoteQueue | None:
-        return None if (context := node_context(self._turn)) is None else context.told
+    def _note_queue(self) -> NoteQueue | None:
+        return None if (context := node_context(self._turn)) is None else context.note_queue
 
     async def _run_follow_up(
         self, session: AgentSession, phase: Phase, stage: Stage, running: _Running
     ) -> tuple[Outcome, ProgramSession | None]:
         """Run a follow-up stage. Its notes count as delivered only once the program answers."""
-        if (queue := self._notes()) is None:
+        if (queue := self._note_queue()) is None:
             return await self._follow_up(session, stage, running)
         round = len(phase.rounds)
         with queue.sending(stage.told):
-            outcome, known = await self._follow_up(session, stage, running)
-        if known is not None or isinstance(outcome, Suspend):
+            outcome, succeeded = await self._follow_up(session, stage, running)
+        if succeeded is not None or isinstance(outcome, Suspend):
             queue.deliver(stage.told, phase.name, round)
-        return outcome, known
+        return outcome, succeeded
 
     async def _follow_up(
         self, session: AgentSession, stage: Stage, running: _Running

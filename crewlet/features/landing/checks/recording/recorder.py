@@ -405,4 +405,5 @@ def consent_at_start(host: Host, turn: Turn) -> Consent:
 
 def _unread_notes(turn: Turn) -> list[Note]:
     context = node_context(turn)
-    return [*filter(is_told, context.told.unread)] if context and context.told else []
+    notes = context and context.note_queue
+    return [*filter(is_told, notes.unread)] if notes else []
