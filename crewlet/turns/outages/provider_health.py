@@ -1,7 +1,10 @@
 """Holds seats during a provider outage and probes until it ends. `rules` decides when.
 
-The hold is `provider`, or `setup` if the seat's set-up is wrong, or `budget`. Outage state stays
-on the node that saw it: a seat that moves starts without a hold, and its first turn is the probe.
+A held seat gets no messages. The hold is `provider`, or `setup` if the seat's set-up is wrong, or
+`budget`. After a wait, the node lifts the hold, and the seat's next turn shows whether the outage
+is over. If the handler has a probe, a cheap check without a turn, that must succeed first.
+
+Outage state stays on the node that saw it. A seat that moves starts without a hold.
 """
 
 import asyncio
@@ -76,7 +79,7 @@ class ProviderHealth:
         self._clock = clock
         self._outages: dict[str, _SeatOutage] = {}
         self._lifting = Tasks()
-        self._poison = PoisonDetector()
+        self._poison = PoisonDetector()  # finds a message that fails while its provider works
 
     def holding(self, handle: str) -> Outage | None:
         """The outage for which the seat is held; None if there is none or its hold was lifted."""
@@ -114,7 +117,7 @@ class ProviderHealth:
         """Hold the seat after a failed turn and schedule the next probe.
 
         If the hold cannot be set, only the caller's deferral for `wait_s` delays the next try.
-        `free` means that the turn used no delivery.
+        With `free`, the failed turn has used up none of its messages' delivery attempts.
         """
         handle = seat.handle
         hold = PROVIDER if isinstance(failure, Unavailable) else SETUP
@@ -143,7 +146,7 @@ class ProviderHealth:
             self._record(seat, outage, turn_id, trace)
         _log_failure(handle, outage, known)
         current = self._outages[handle] = _SeatOutage(outage, handler, turn_id)
-        if await self._was_held(handle, outage.hold):
+        if await self._set_hold(handle, outage.hold):
             current.waiting = asyncio.ensure_future(self._wait(handle, current))
         else:
             current.lifted = True
@@ -162,12 +165,12 @@ class ProviderHealth:
         outage = structs.replace(outage, budget=outcome.error.budget)
         log.warning("seat_over_budget", seat=handle, reason=outcome.reason)
         current = self._outages[handle] = _SeatOutage(outage, handler)
-        await self._was_held(handle, BUDGET)  # after a timeout the hold may still arrive
+        await self._set_hold(handle, BUDGET)  # after a timeout the hold may still arrive
         if self._outages.get(handle) is current:
             waiting = self._wait_for_budget(handle, current, outcome.error)
             current.waiting = asyncio.ensure_future(waiting)
 
-    async def _was_held(self, handle: str, hold: str) -> bool:
+    async def _set_hold(self, handle: str, hold: str) -> bool:
         """Set the hold. Return False if the seat is not on this node or does not reply."""
         try:
             return await self._holds.hold(handle, hold)
@@ -255,7 +258,7 @@ class ProviderHealth:
                 retry_after_s=failure.retry_after_s,
                 draw=draw_of(handle, current.outage),
             )
-            if not await self._is_held(handle):
+            if not await self._renew_hold(handle):
                 self._outages.pop(handle, None)
                 return
 
@@ -274,9 +277,9 @@ class ProviderHealth:
             else:
                 break
             with suppress(StoreUnavailable):
-                # Ask the budget if the error offers that. Otherwise wait for `until`, or without
-                # one, try again after a single pause.
-                if await error.is_over() if error.is_over else error.until is None:
+                # If the budget cannot be asked, wait for `until`, or else for a single pause.
+                has_room = await error.is_over() if error.is_over else error.until is None
+                if has_room:
                     break
         current.lifted = True
         await self._lift(handle, BUDGET)
@@ -291,7 +294,7 @@ class ProviderHealth:
             except TimeoutError:
                 await asyncio.sleep(LIFT_RETRY_S)
 
-    async def _is_held(self, handle: str) -> bool:
+    async def _renew_hold(self, handle: str) -> bool:
         """Set the hold again, in case it was lifted. False if the seat has left this node."""
         try:
             return await self._holds.hold(handle, PROVIDER)

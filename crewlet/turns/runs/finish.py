@@ -59,16 +59,18 @@ class RunFinisher:
     async def tell(self, stored: StoredRun) -> StoredRun:
         """Publish the end of a run that is over, and mark its row as `told`."""
         run = stored.run
-        # The answer to a request to merge is published only after the lander has used it.
+        # A person's answer to a request to merge is first used by the lander, which merges in the
+        # background. It is published only after that.
         if run.told or (run.request is not None and run.request.waits_for_lander):
             return stored
         assert run.end is not None, "a run that is over has an end"
-        await self.worked(run)
+        await self.record_triggers(run)
         if (reply := run.outbox) is not None:  # a reply that the run has not taken
             await self._return_reply(run, reply)
         event = notices.ended_event(run, run.end)
         inbox = topics.inbox(run.handle)
-        # Send on the messages that the loop guard has held, unless a person has said no.
+        # The loop guard stops agents that keep waking each other, and keeps their messages in a run
+        # until a person decides. Send those on, unless the answer was no.
         for held in () if run.request is None else run.request.released:
             message = notices.released_event(run, held)
             again = derived_id(message.id, event.id, "released")
@@ -100,7 +102,7 @@ class RunFinisher:
                     handle, [event.id], turn_id="", node=self._node_id, at=now, result=LOOP_ENDED
                 )
 
-    async def worked(self, run: Run) -> None:
+    async def record_triggers(self, run: Run) -> None:
         """Record the suspended turn's messages as handled, in case its node died before it could.
 
         This is not done for a request to a person, which is stored before its turn has ended: that
@@ -117,10 +119,11 @@ class RunFinisher:
                 at=self._clock.now(),
             )
 
-    async def leaves(self, run: Run, reply: RunReply) -> bool:
+    async def claim_reply(self, run: Run, reply: RunReply) -> bool:
         """Record in the ledger that the run has handled this reply, so that it starts no turn.
 
-        Returns False if a turn has handled the reply first.
+        A reply is a message of the seat's inbox that answers the run's question. If it is delivered
+        again, a turn may handle it first, and this returns False.
         """
         worker = f"run {run.run_id}"
         await self._ledger.record(
@@ -168,7 +171,7 @@ class RunFinisher:
 
     async def _return_reply(self, run: Run, reply: RunReply) -> None:
         """Put a reply that the run has not taken back into the inbox, unless a turn has had it."""
-        if await self.leaves(run, reply):
+        if await self.claim_reply(run, reply):
             message = notices.returned_reply(run, reply)
             await self._queue.publish(topics.inbox(run.handle), message, within_s=PUBLISH_TIMEOUT_S)
         await self._active.change(run.handle, run.run_id, HandedBack())

@@ -2,6 +2,17 @@
 
 Any node may report a run's result or question. That travels as a message in the seat's control
 mailbox, and the node that runs the seat applies it to the run's row.
+
+Four kinds of work have such a row:
+
+- A job outside crewlet, for which a handler has returned `Suspend`. Its worker reports the result,
+  or asks a question and takes the answer.
+- A `request`: the node's own question to a person, such as an approval.
+- A handler in `turn.wait`, `turn.sleep` or `turn.consult`; see `waiting`.
+- The `process` of an agent program that can outlive its node; see `programs`.
+
+A run is `over` once it has its result, and `told` once that is published to the seat's inbox. If a
+node dies between the two, the seat's next owner publishes it.
 """
 
 import asyncio
@@ -154,7 +165,7 @@ class Runs:
         # `outbox` is a reply that the run has not taken yet. If a turn has handled it meanwhile,
         # the run gives it up.
         if (reply := run.outbox) is not None and run.state is RunState.RESUMING:
-            change = Taken() if await self._finisher.leaves(run, reply) else HandedBack()
+            change = Taken() if await self._finisher.claim_reply(run, reply) else HandedBack()
             run = (await self._active.change(handle, run_id, change)).run
             await self._active.try_update_hold(handle)
         run = step(run, Taken())  # stores nothing; raises IllegalInput if there is no answer
@@ -219,26 +230,27 @@ class Runs:
         """
         rows, _ = await asyncio.gather(self._store.list(handle), self._control.early.load(handle))
         self._active.begin(handle, rows)
-        waiting: list[Run] = []
+        not_holding: list[Run] = []  # there may be thousands, so they are taken over concurrently
         for stored in rows:
             if stored.run.told:
                 await self._finisher.forget(stored)
             elif not (stored.run.holds_seat or stored.run.over):
-                waiting.append(stored.run)
+                not_holding.append(stored.run)
             elif stored.run.process is not None:
                 with suppress(*UNKNOWN):  # the seat's next turn tries again
                     await self.programs.end_if_over(stored.run)
             else:
                 await self._take_over(stored.run)
-        for at in range(0, len(waiting), MAX_CONCURRENT_TAKEOVERS):
-            await asyncio.gather(*map(self._take_over, waiting[at : at + MAX_CONCURRENT_TAKEOVERS]))
+        for at in range(0, len(not_holding), MAX_CONCURRENT_TAKEOVERS):
+            batch = not_holding[at : at + MAX_CONCURRENT_TAKEOVERS]
+            await asyncio.gather(*map(self._take_over, batch))
 
     async def _take_over(self, run: Run) -> None:
         """Adopt a run of a newly acquired seat, and finish what its last owner left undone."""
         if run.waits and not run.over:
             await self.waits.take_over(run)
             return
-        if run.reply is not None:
+        if run.reply is not None:  # `take` may record it in the ledger, on any node
             self._ledger.expect(run.handle, [run.reply.event_id])
         if await self._is_superseded(run):
             log.warning("run_withdrawn", seat=run.handle, run=run.run_id, turn=run.origin.turn_id)
@@ -250,7 +262,7 @@ class Runs:
             )
         except NoRun, IllegalInput:
             return  # the turn that opened it has withdrawn it
-        await self._finisher.worked(stored.run)
+        await self._finisher.record_triggers(stored.run)
         await self._control.end_if_reported(stored.run)
         if stored.run.over:
             try:
@@ -357,7 +369,10 @@ class Runs:
             raise StoreUnavailable(f"run {run.run_id} was opened meanwhile; try again") from error
 
     async def withdraw(self, opened: Opened) -> None:
-        """Undo `open` for a fenced turn, unless the seat's new owner has written the row since."""
+        """Undo `open`, because the turn's node has lost the seat.
+
+        The row stays as it is if the seat's new owner has written it since.
+        """
         stored = opened.stored
         run = opened.stored.run
         if run.request is not None:

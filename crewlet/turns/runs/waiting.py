@@ -1,12 +1,15 @@
 """Wakes each handler that is in `turn.wait`, `turn.sleep` or `turn.consult`.
 
 These calls wait for a signal, a time or the answers of colleagues. Meanwhile the turn is suspended,
-and stored as a `Run`. Such a run has no worker and no result. It ends when one of its waits has all
-its rows, or is due, and its end calls the handler again. An end that comes too early costs only an
-attempt.
+and stored as a `Run`. Each signal and each answer is stored as a row of the task's steps, by any
+node. The run ends when one of its waits has all its rows, or is due, and its end calls the handler
+again. An end that comes too early costs only an attempt.
 
-No wake is lost. The writer of a row tells the seat's owner afterwards, the owner looks for the rows
-after it has opened a run, and a new owner looks for those of all runs.
+No wake is lost, because a row is noticed in one of three ways:
+
+- The writer of the row tells the seat's owner afterwards (`arrived`).
+- The owner reads the store after it has opened a run (`recorded`).
+- A new owner reads the store for all runs (`take_over`).
 """
 
 import asyncio
@@ -42,7 +45,7 @@ RETRY_S: Final = 1.0
 
 _OUTAGES: Final = (CrewletError, BrokerError, TimeoutError)
 
-type _Key = tuple[str, str]
+type _RunKey = tuple[str, str]
 """A seat's handle and a run's id."""
 
 log = structlog.get_logger(__name__)
@@ -71,12 +74,15 @@ class WaitingRuns:
         self._queue = queue
         self._ledger = ledger
         self._clock = clock
-        self._lacking: dict[_Key, list[set[str]]] = {}  # for each wait, the keys that it lacks
-        self._unrecorded: set[_Key] = set()
-        """The runs whose turn the ledger may lack. It may run again, so they must not end."""
-        self._to_look: dict[_Key, None] = {}
+        self._lacking: dict[_RunKey, list[set[str]]] = {}  # for each wait, its missing rows
+        self._unrecorded: set[_RunKey] = set()
+        """The runs whose turn may not be in the ledger yet.
+
+        Such a turn may be delivered again. If its run ended too, the handler would be called twice.
+        """
+        self._to_look: dict[_RunKey, None] = {}  # an ordered set of the runs that `chore` checks
         self._to_sweep: set[str] = set()  # handles
-        self._locks: WeakValueDictionary[_Key, asyncio.Lock] = WeakValueDictionary()
+        self._locks: WeakValueDictionary[_RunKey, asyncio.Lock] = WeakValueDictionary()
 
     def waits_of(self, run: Run) -> list[Wait]:
         """Return what the run still waits for."""
@@ -90,8 +96,8 @@ class WaitingRuns:
     ) -> tuple[StoredRun, Run | None]:
         """Write the run's row, and return it with the one that it has replaced, if any.
 
-        The caller records the turn in the ledger, and then calls `recorded` or `doubt`. Raises
-        Fenced and StoreUnavailable.
+        The caller records the turn in the ledger, and then calls `recorded`, or `maybe_recorded` if
+        the result of that write is unknown. Raises Fenced and StoreUnavailable.
         """
         key = (handle, outcome.run_id)
         deadlines = (one.wait.until for one in outcome.waits if one.wait.until)
@@ -123,7 +129,7 @@ class WaitingRuns:
         self._unrecorded.discard((run.handle, run.run_id))
         await self._try((run.handle, run.run_id), reads=True)
 
-    def doubt(self, run: Run) -> None:
+    def maybe_recorded(self, run: Run) -> None:
         """Let the run end only once the ledger shows that the write of its turn has succeeded."""
         self._look_later((run.handle, run.run_id))
 
@@ -148,13 +154,15 @@ class WaitingRuns:
         message = origin.triggers[-1]
         row = (await self._ledger.worked(run.handle, [message])).get(message)
         if row is None:
-            # Its turn may still be about to fail on the last owner, and to withdraw the run. This
-            # write makes that one fail, or shows that the message must have a turn again.
+            # The last owner has opened the run, but has not recorded its turn. It may still be
+            # alive, find that it has lost the seat, and withdraw the run. This write races with
+            # that: if it comes first, the withdrawal fails and the run stays. If not, the run is
+            # gone, and the message gets a turn again.
             try:
                 await self._active.change(run.handle, run.run_id, Adopted(run.node), touch=True)
             except NoRun, IllegalInput:
                 return
-            await self._finisher.worked(run)
+            await self._finisher.record_triggers(run)
         elif (row.turn_id, row.node) != (origin.turn_id, origin.node):
             await self.withdraw(run, "its turn had lost the seat")
             return
@@ -203,22 +211,26 @@ class WaitingRuns:
             lacking.clear()
         self._look_later((run.handle, run.run_id))
 
-    def _look_later(self, key: _Key) -> None:
+    def _look_later(self, key: _RunKey) -> None:
         self._to_look[key] = None
         self.chore.wake.set()
 
     async def _look_again(self) -> None:
         keys, self._to_look = list(self._to_look), {}
 
-        async def look(key: _Key) -> None:
+        async def look(key: _RunKey) -> None:
             await self._try(key, reads=True)
 
         await for_each(look, keys)
         while self._to_sweep:
             await self._finisher.sweep(self._to_sweep.pop())
 
-    async def _try(self, key: _Key, *, reads: bool) -> None:
-        """End the run if it can go on. After a failure, the chore tries again."""
+    async def _try(self, key: _RunKey, *, reads: bool) -> None:
+        """End the run if it can go on. After a failure, the chore tries again.
+
+        With `reads`, the store is searched for the missing rows. Otherwise only those count that
+        `look` has been told of.
+        """
         try:
             async with self._lock(key):
                 stored = self._active.get(*key)
@@ -244,6 +256,7 @@ class WaitingRuns:
         async def read(keys: set[str]) -> None:
             keys -= await stored_among(self._store, sorted(keys))
 
+        # An empty set in `lacking` is a wait that has all its rows.
         if _is_due(run, self._clock.now()) or not all(lacking):
             return True
         if reads:
@@ -277,7 +290,7 @@ class WaitingRuns:
             self._active.forget(run.handle, run.run_id)
         self.forget(run)
 
-    def _lock(self, key: _Key) -> asyncio.Lock:
+    def _lock(self, key: _RunKey) -> asyncio.Lock:
         return self._locks.setdefault(key, asyncio.Lock())
 
 

@@ -104,7 +104,7 @@ class TurnSuspender:
         except StoreUnavailable as error:
             failed(error)
             if opened is not None and isinstance(wait, Waits):
-                self._services.runs.waits.doubt(opened.stored.run)
+                self._services.runs.waits.maybe_recorded(opened.stored.run)
             await asyncio.sleep(WRITE_RETRY_S)  # the same pause before the requeue
             return Defer(reason=UNDECIDED)
         reached("after_complete_before_ack")
