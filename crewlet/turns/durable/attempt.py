@@ -3,6 +3,9 @@
 A step that an earlier attempt has finished returns its stored value, and is not run again. If a
 value cannot be stored, no further step begins, and the attempt ends with that failure even if the
 handler has caught it.
+
+A wait whose value is missing ends the attempt by raising `Waiting`, once no other step can go on.
+`end` then suspends the task, and the handler is called again when the value has come.
 """
 
 import asyncio
@@ -60,13 +63,13 @@ class AttemptSteps(Steps):
         self.journal = journal
         self._events = [event_of(message) for message in work.shown]
         self._context = context
-        self._errors = PassedErrors(journal)
-        self._pausing = PauseTracker()
+        self._errors = PassedErrors(journal)  # replays the errors that the handler has caught
+        self._pausing = PauseTracker()  # decides when a wait ends the attempt
         self._running: dict[str, float] = {}
         """The monotonic start of each running step, by its idempotency key."""
-        self._rows: dict[str, TaskSteps] = {}
+        self._rows: dict[str, TaskSteps] = {}  # the stored rows, by task id
         self._undoable: set[str] = set()  # the idempotency keys of the steps with `undo=`
-        self._open: dict[str, OpenWait] = {}  # by name
+        self._open: dict[str, OpenWait] = {}  # the waits that lack their value, by name
         self._one_ended = asyncio.Event()
         self._has_ended = False
 
@@ -77,14 +80,15 @@ class AttemptSteps(Steps):
         """
         task = self._claim(name, event)  # the task's id; a second use of the name raises
         with self._arriving(task, name):
-            steps, row = await self._arrive(task, name)
+            steps, row_key = await self._arrive(task, name)
             key = step_key(self._handle, task, steps.since, name)
-            if row in steps.keys:
-                self._errors.finished(row)
-                return BegunStep(task, name, key, (await self.journal.read(steps, row, name)).value)
+            if row_key in steps.keys:
+                self._errors.finished(row_key)
+                stored = await self.journal.read(steps, row_key, name)
+                return BegunStep(task, name, key, stored.value)
             await self._check_may_begin(steps, name)
             if undo is not None:
-                await self._note_call(steps, name, row)
+                await self._note_call(steps, name, row_key)
                 self._undoable.add(key)
             return self._run(BegunStep(task, name, key), f"runs the step {name}")
 
@@ -104,21 +108,25 @@ class AttemptSteps(Steps):
             self._pausing.leave()
 
     async def _arrive(self, task: str, name: str) -> tuple[TaskSteps, str]:
-        """Do what a step and a wait both begin with. Return the task's rows and the step's key."""
+        """Begin a step or a wait. Return the task's rows and the store key of this one's row.
+
+        It first stores the errors that the handler has caught on its way here. It raises this
+        step's own error, if an earlier attempt has stored one.
+        """
         self.check_may_act()
         steps = self._rows[task] = await self.journal.of(task)
-        row = steps.key_of(name)
-        await self._errors.go_past(row)
-        await self._errors.raise_stored(steps, name, row)
-        return steps, row
+        row_key = steps.key_of(name)
+        await self._errors.go_past(row_key)
+        await self._errors.raise_stored(steps, name, row_key)
+        return steps, row_key
 
-    async def _note_call(self, steps: TaskSteps, name: str, row: str) -> None:
+    async def _note_call(self, steps: TaskSteps, name: str, row_key: str) -> None:
         """Store that a step with `undo=` is called, so that a crash cannot hide its effect."""
-        if is_interrupted(steps, row):
+        if is_interrupted(steps, row_key):
             return
         event = self._event_of(steps.task)
         await self.journal.keep_event(steps, event)
-        key = f"{row}.begun-{steps.tries(row, 'begun')}"
+        key = f"{row_key}.begun-{steps.tries(row_key, 'begun')}"
         value = msgspec.json.encode(event.id)
         await self.journal.add(steps, key, self.journal.row(steps, name), value)
         try:
@@ -129,8 +137,8 @@ class AttemptSteps(Steps):
 
     async def _note_failure(self, steps: TaskSteps, name: str) -> None:
         """Store that the noted call has ended without a value, so that no undo repeats it."""
-        row = steps.key_of(name)
-        key = f"{row}.failed-{steps.tries(row, 'failed')}"
+        row_key = steps.key_of(name)
+        key = f"{row_key}.failed-{steps.tries(row_key, 'failed')}"
         with suppress(CrewletError, Fenced):  # the journal keeps the failure
             await self.journal.add(steps, key, self.journal.row(steps, name))
 
@@ -194,10 +202,10 @@ class AttemptSteps(Steps):
     async def wait(self, wanted: WaitRequest) -> Mapping[str, bytes]:
         task = self._claim_wait(wanted)
         with self._arriving(task, wanted.name):
-            steps, row = await self._arrive(task, wanted.name)
+            steps, row_key = await self._arrive(task, wanted.name)
             found = await self._values(steps, wanted)
         if not isinstance(found, OpenWait):
-            self._errors.finished(row)
+            self._errors.finished(row_key)
             return found
         self._open[wanted.name] = found
         try:

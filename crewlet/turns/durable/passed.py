@@ -1,4 +1,4 @@
-"""Stores each error of a step that the handler has gone past, so that no attempt turns elsewhere.
+"""Stores the step errors that a handler has gone past, so that each attempt takes the same branch.
 
 Say the step "card" raises, and the handler catches that and finishes the step "invoice". If "card"
 ran again after a wait, it might succeed, and the customer would be billed twice. So the error is
@@ -6,6 +6,17 @@ stored before "invoice" begins, and each later attempt gets it.
 
 A step that its caller has cancelled, as `asyncio.timeout` does, is stored in the same way. In later
 attempts it does not run, and waits until it is cancelled again.
+
+An error moves through three states:
+
+1. `received`: the handler's code has got it. It is only in memory, so a retry runs the step again.
+2. `go_past`: the handler begins another step instead of failing. The error is stored, and
+   `raise_stored` raises it in later attempts.
+3. `left_with`: the handler fails with that error after all. It is marked as forgotten, so that a
+   retry runs the step again.
+
+Steps may run concurrently in subtasks, the asyncio tasks of a `gather` or a `TaskGroup`. A step
+that begins in a sibling does not always show that the error was caught; `_goes_past` decides.
 """
 
 import asyncio
@@ -44,8 +55,9 @@ class _Raised(Struct, frozen=True, omit_defaults=True):
 class _Received:
     """An error that the `subtask` has got in this attempt, from the step `name`.
 
-    `later` has the keys of the steps and waits that the handler has begun since. `beside` has the
-    tasks that were running then, and that did not await the subtask.
+    - `stored` is set once the error has its row.
+    - `later` has the keys of the steps and waits that the handler has begun since.
+    - `siblings` has the other asyncio tasks of that moment, except those that awaited the subtask.
     """
 
     steps: TaskSteps
@@ -54,12 +66,12 @@ class _Received:
     subtask: Subtask | None
     stored: _Raised | None = None
     later: set[str] = field(default_factory=set)
-    beside: set[Subtask] = field(init=False)
+    siblings: set[Subtask] = field(init=False)
 
     def __post_init__(self) -> None:
         above = ancestors(self.subtask) if self.subtask else set()
         is_subtask = HANDLER_TASK.get() in above
-        self.beside = asyncio.all_tasks() - above - {self.subtask} if is_subtask else set()
+        self.siblings = asyncio.all_tasks() - above - {self.subtask} if is_subtask else set()
 
     @property
     def is_cancellation(self) -> bool:
@@ -74,37 +86,42 @@ class PassedErrors:
         self._received: list[_Received] = []
         self._finished: set[str] = set()
         self._storing = asyncio.Lock()
-        self._arriving = 0
-        self._none_arrives = asyncio.Event()
+        self._reading_rows = 0
+        self._none_reads_rows = asyncio.Event()
         self._subtasks: dict[Subtask, set[Subtask]] = {}  # the running ones, with their ancestors
-        self._cut_by_chance: set[Subtask] = set()
-        """Subtasks that a group has cancelled for an error which no later attempt will get."""
+        self._cancelled_by_other_error: set[Subtask] = set()
+        """Subtasks that a group has cancelled for an error that was not `received` from a step.
+
+        Such an error is not stored, so a later attempt may not get it, and may not cancel them.
+        """
 
     def enter(self) -> None:
         """Count a step or a wait whose rows are being read."""
-        self._arriving += 1
-        self._none_arrives.clear()
+        self._reading_rows += 1
+        self._none_reads_rows.clear()
 
     def leave(self) -> None:
-        self._arriving -= 1
-        if not self._arriving:
-            self._none_arrives.set()
+        self._reading_rows -= 1
+        if not self._reading_rows:
+            self._none_reads_rows.set()
 
     def received(self, steps: TaskSteps, name: str, error: BaseException) -> None:
         """Note that the calling subtask gets this error from the step `name`."""
-        is_users = all(
+        is_of_users_code = all(
             isinstance(one, Exception) and not isinstance(one, CrewletError | BrokerError | Fenced)
             for one in errors_in(error)
         )
         is_new = all(one.error is not error or one.name != name for one in self._received)
         subtask = asyncio.current_task()
-        is_cut = isinstance(error, asyncio.CancelledError)
-        if is_cut and subtask and self._cut_by_chance & {subtask, *self._subtasks.get(subtask, ())}:
+        is_cancellation = isinstance(error, asyncio.CancelledError)
+        with_ancestors = {subtask, *self._subtasks.get(subtask, ())} if subtask else set()
+        if is_cancellation and self._cancelled_by_other_error & with_ancestors:
             return  # once stored, the step would wait for a cancellation that never comes
-        if is_new and (is_users or is_cut):
+        if is_new and (is_of_users_code or is_cancellation):
             self._received.append(_Received(steps, name, error, subtask))
 
     def _watch(self, subtask: Subtask | None) -> None:
+        """Have `_on_subtask_ended` called for this subtask and its ancestors below the handler."""
         if subtask is None or subtask is HANDLER_TASK.get() or subtask in self._subtasks:
             return
         above = ancestors(subtask)
@@ -121,7 +138,9 @@ class PassedErrors:
         if subtask.cancelled() or (error := getattr(subtask, "_exception", None)) is None:
             return
         if _causes(error).isdisjoint(id(one.error) for one in self._received):
-            self._cut_by_chance |= {one for one in self._subtasks if one.cancelling()} - above
+            self._cancelled_by_other_error |= {
+                one for one in self._subtasks if one.cancelling()
+            } - above
 
     def finished(self, key: str) -> None:
         """Note that the step or wait with this key has its value."""
@@ -148,12 +167,17 @@ class PassedErrors:
             await asyncio.sleep(0)
 
     def _goes_past(self, subtask: Subtask | None, one: _Received) -> bool:
+        """Whether a step that begins in `subtask` shows that the handler has caught this error.
+
+        That is usually so, with two exceptions. After an error, the siblings in a `gather` go on
+        while the error is still on its way to their parent. After a cancellation, a `finally` block
+        may begin a step while its group or the whole turn is being cancelled.
+        """
         root = HANDLER_TASK.get()
-        # In a `gather`, the error is on its way to the parent while the siblings go on.
-        is_sibling = subtask is not None and not one.beside.isdisjoint(
+        is_sibling = subtask is not None and not one.siblings.isdisjoint(
             {subtask, *ancestors(subtask)}
         )
-        if one.is_cancellation:  # a `finally` block may run while the whole turn is cancelled
+        if one.is_cancellation:
             # A group may have cancelled the step for an error that is then never stored.
             unwinding = (subtask, root, one.subtask if is_sibling else None)
             return not any(task and task.cancelling() for task in unwinding)
@@ -179,10 +203,10 @@ class PassedErrors:
             return
         value = (await self._journal.read(steps, row, name)).value
         stored = msgspec.json.decode(value, type=_Raised)
-        self.leave()
+        self.leave()  # this step waits below, and `_let_others_replay` must not wait for it
         try:
             if stored.error is None:
-                await asyncio.get_running_loop().create_future()
+                await asyncio.get_running_loop().create_future()  # until it is cancelled again
             else:
                 await self._let_others_replay()
                 raise self._rebuilt(name, stored.error)
@@ -197,10 +221,10 @@ class PassedErrors:
     async def _let_others_replay(self) -> None:
         """Wait until the other subtasks have their stored values, which the error may cancel."""
         while True:
-            await self._none_arrives.wait()
+            await self._none_reads_rows.wait()
             for _ in range(YIELDS_TO_FIRST_STEP):
                 await asyncio.sleep(0)
-            if not self._arriving:
+            if not self._reading_rows:
                 return
 
     def _rebuilt(self, name: str, stored: StoredError) -> BaseException:
@@ -218,7 +242,9 @@ class PassedErrors:
         count = steps.tries(key, "forgotten")
         if f"{key}.raised-{count}" in steps.keys:
             return f"{key}.raised-{count}"
-        # The node may have died before the message became a dead letter. It must fail again then.
+        # The error is forgotten. If only a person may retry, `left_with` has stored the delivery's
+        # id with that. The same delivery comes again if the node died before it made the dead
+        # letter, and must then fail in the same way.
         last = await self._journal.read(steps, f"{key}.forgotten-{count - 1}", name)
         is_same_delivery = last.value == msgspec.json.encode(self._journal.delivery)
         return f"{key}.raised-{count - 1}" if is_same_delivery else ""
@@ -235,7 +261,9 @@ class PassedErrors:
         delivery = msgspec.json.encode(self._journal.delivery) if final else b""
         for one in left:
             assert one.stored is not None
-            for name in dict.fromkeys((*one.stored.cancelled, *self._cut_after(one), one.name)):
+            for name in dict.fromkeys(
+                (*one.stored.cancelled, *self._cancelled_after(one), one.name)
+            ):
                 key = one.steps.key_of(name)
                 count = one.steps.tries(key, "forgotten")
                 if f"{key}.raised-{count}" in one.steps.keys:
@@ -249,11 +277,11 @@ class PassedErrors:
         )
         return Nak(reason_of(reason), retry=False)
 
-    def _cut_after(self, error: _Received) -> list[str]:
+    def _cancelled_after(self, error: _Received) -> list[str]:
         """Return the steps whose subtasks were cancelled after this error, as by its group."""
         later = self._received[self._received.index(error) + 1 :]
-        cut = (one for one in later if one.is_cancellation and one.steps is error.steps)
-        return [one.name for one in cut if one.subtask and one.subtask.cancelled()]
+        cancelled = (one for one in later if one.is_cancellation and one.steps is error.steps)
+        return [one.name for one in cancelled if one.subtask and one.subtask.cancelled()]
 
 
 def _has_ended_with(subtask: Subtask, error: BaseException) -> bool:
