@@ -209,7 +209,8 @@ class BareClone:
         listing = await self._ask(url, env, "ls-remote", "--symref", "--", url, "HEAD")
         matched = re.match(r"ref: refs/heads/(\S+)", listing)
         name = matched[1] if matched else ""
-        file.write_bytes(os.fsencode(name))
+        with suppress(FileNotFoundError):  # only the first fetch makes the clone
+            file.write_bytes(os.fsencode(name))
         return name
 
     async def branch_at(self, ref: str, prefix: str, url: str, env: Mapping[str, str]) -> str:

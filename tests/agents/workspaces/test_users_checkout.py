@@ -78,3 +78,10 @@ def test_instructions_in_another_encoding_say_that_they_are_garbled(origin):
     person(origin, "cp ../AGENTS.md .; git add .; git commit -qm Add; git push -q")
     text = asyncio.run(BareClone(origin).text("trunk", "AGENTS.md"))
     assert "must be saved as UTF-8" in text.splitlines()[0] and "fe alles." in text
+
+
+@pytest.mark.quick
+def test_a_node_without_a_clone_finds_the_default_branch(origin):
+    """A seat that has moved to this node watches its base before any turn has made the clone."""
+    clone = BareClone(origin.parent / "clones/new.git")
+    assert asyncio.run(clone.default_branch(str(origin), {}, ask=False)) == "trunk"
