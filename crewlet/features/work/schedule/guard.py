@@ -78,7 +78,7 @@ async def _skip_if_stale(host: Host, work: PendingTurn, message: ReceivedMessage
         return
     if any(map(_is_work, await _logged_rows(host, fire))):
         return
-    if not fire.schedules:
+    if not fire.schedules:  # no schedule of the present company file can have sent it
         if not await _is_latest(host, revision):
             return
         why = "the schedule was removed"
@@ -86,8 +86,9 @@ async def _skip_if_stale(host: Host, work: PendingTurn, message: ReceivedMessage
         outage = host.vitals.outages.known(work.seat.handle)
         first_skip = await skipped_times.first_skip(host.store, fire)
         began = skip_series_start(later, first_skip, host.clock.now(), outage)
-        if began is None:
+        if began is None:  # `later` arrived after this series of skips began
             return
+        # Note the skipped time for the later task, whose turn is told of it.
         await skipped_times.pass_on(host.store, fire, later, began)
         why = f"the one for {later.task.label} waits"
     else:

@@ -44,10 +44,11 @@ class ItemComments:
     ) -> bool:
         """Post a turn's answer on the item `key`, as the reply to the seat's open question if any.
 
-        `turns` are the turns of this task, which began at `since`. Nothing is added if they have
-        already written the same text, or have only approved or rejected work in a review. The
-        result is then False, unless their comments are exactly those that this method would post,
-        as after an earlier try. `marker` makes a repeated call harmless.
+        `turns` are the turns of this task, which began at `since`. `marker` makes a repeated call
+        harmless. Return True if the answer is posted, by this call or by an earlier try.
+
+        Return False and post nothing if the turns have themselves commented the same words, or have
+        only approved or rejected work in a review.
 
         If the question has options and the answer names none, the question stays open, and a model
         is asked again.
@@ -68,17 +69,18 @@ class ItemComments:
             for one in comments
             if one.ask == handle and not one.answered_in and datetime.fromisoformat(one.at) <= since
         ]
-        is_posted = all(part in already_written for part in parts)
-        needs_no_comment = is_posted or any(one.split() == text.split() for one in already_written)
-        needs_no_comment = needs_no_comment or (
-            not open_questions and reviews.only_gave_verdict(turns, comments)
+        was_posted = all(part in already_written for part in parts)
+        is_new = not (
+            was_posted
+            or any(one.split() == text.split() for one in already_written)
+            or (not open_questions and reviews.only_gave_verdict(turns, comments))
         )
         lacks_choice = (
             open_questions
             and open_questions[-1].options
             and not option_in(text, open_questions[-1].options)
         )
-        if not needs_no_comment:
+        if is_new:
             by = Author(name=handle, role=SEAT, seat=handle, turn=turns[0])
             answers = open_questions[-1].number if open_questions and not lacks_choice else None
             for index, part in enumerate(parts):
@@ -90,7 +92,7 @@ class ItemComments:
                     answers=answers if index == len(parts) - 1 else None,
                     mentions=colleagues.mentioned(self._company(), (part,)),
                 )
-        if self.after_answer and (is_posted or not needs_no_comment):
+        if self.after_answer and (was_posted or is_new):
             with _as_post_failure():
                 await self.after_answer(
                     handle, item_read.value, self._op_id(since, marker, "after")
@@ -100,7 +102,7 @@ class ItemComments:
             if all(one.text != reminder for one in comments):
                 op_id = self._op_id(since, marker, "again")
                 await self._add(NODE, op_id, key, reminder, mentions=(handle,))
-        return is_posted or not needs_no_comment
+        return was_posted or is_new
 
     async def result(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
@@ -108,7 +110,7 @@ class ItemComments:
         """Post an answer that was not asked for. Return False if it was left out.
 
         It is left out if the turns have written the same, or if the item is open and another agent
-        has it.
+        has it, or has finished work that waits on it.
         """
         from crewlet.features.work.tracker import queries
         from crewlet.features.work.tracker.items import OPEN_STATES

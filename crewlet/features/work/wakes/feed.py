@@ -6,7 +6,9 @@ derives from its record's position, and so does the id of each notification. So 
 publishes a record again after a crash, it starts no second turn.
 
 If this node cannot apply a record, as when a later release wrote it, its copy retains the record
-unapplied.
+unapplied. The feed waits at such a record for up to MAX_UNAPPLIED_WAIT, to keep the order. Then it
+publishes an empty delivery for it, which becomes a dead letter, and goes on. After an upgrade, the
+replay of that dead letter gets its wakes from `late_delivery`.
 """
 
 import asyncio
@@ -170,6 +172,7 @@ class WakeFeed:
         if retained is None:
             self._published_through = max(self._published_through, page.position.offset)
             return sent, None
+        # The next record is one that this node cannot apply.
         appended = moment(page.retained_at_us)
         if (left_s := (appended + MAX_UNAPPLIED_WAIT - self._clock.now()).total_seconds()) > 0:
             self._report_held(retained, left_s)

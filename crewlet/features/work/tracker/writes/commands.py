@@ -1,7 +1,11 @@
 """The tracker's writes: each turns checked arguments into one record for its state log.
 
-A record declares what it may change, and the items whose present version its writer relied on. If
-one of those has changed before the record is applied, the write is decided again.
+Each `Command` at the end of this file has two functions. The first returns the paths of the rows
+that the write reads. The second returns the record's `Draft` or `Unchanged`, or raises Rejected.
+
+A draft declares what its record may change (`scope`), and the items whose present version its
+writer relied on (`rests_on`). If one of those has changed before the record is applied, the write
+is decided again.
 
 For example, a change of A's state must declare the items that A blocks. So a record that makes A a
 blocker of B relies on both. If it lands first, the change of state is decided again, now with B.
@@ -222,8 +226,8 @@ def _update(tables: Tables, args: UpdateItem, context: WriteContext) -> Draft | 
         comment=CommentRecord(item=item.id, text=args.comment) if args.comment else None,
         **changed,
     )
-    version_checked = [item, *added] if _depends_on_version(args) else []
-    return _draft(ITEM, item.id, record, [*scope, *paths_of(related)], version_checked)
+    relied_on = [item, *added] if _depends_on_version(args) else []
+    return _draft(ITEM, item.id, record, [*scope, *paths_of(related)], relied_on)
 
 
 def _step_of_plan(
@@ -382,9 +386,10 @@ def _answer_plan(tables: Tables, args: AnswerPlan, context: WriteContext) -> Dra
     """Draft the one record with which all items of a plan begin, or with which it goes back."""
     goal = by_key(tables, args.key)
     reason = "" if args.is_yes else args.reason
-    name = plans.ACCEPTED if args.is_yes else plans.SENT_BACK if reason else plans.REFUSED
-    step = planning.for_answer(tables, goal, name, args.shown, context.by)
+    answer = plans.ACCEPTED if args.is_yes else plans.SENT_BACK if reason else plans.REFUSED
+    step = planning.for_answer(tables, goal, answer, args.shown, context.by)
     record = ItemRecord(item=goal.id, plan=step)
+    # The reason becomes a comment, unless the person has written it as one.
     if args.is_comment:
         record = structs.replace(record, plan=structs.replace(step, text=reason))
     elif reason:

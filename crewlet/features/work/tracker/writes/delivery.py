@@ -3,6 +3,9 @@
 The wakes are first computed and stored when a record of the log is applied. Nodes of every release
 must store the same ones, so that code cannot gain rules. Newer rules are here instead. They read
 the tracker's rows and the company file.
+
+A `Delivery` has the wakes of one record, each as a `Change`. The first is about the changed item,
+and the others about items that can now go on. `Change.to` maps each seat to why it is woken.
 """
 
 from collections.abc import Callable, Mapping, Set
@@ -46,7 +49,11 @@ def amended(
     has_model: Callable[[str], bool],
     disabled: Set[str] = frozenset(),
 ) -> Delivery:
-    """Return `delivery` with the recipients and texts that today's rules give for the record."""
+    """Return `delivery` with the recipients and texts that today's rules give for the record.
+
+    `row` has the record's author and its stored wakes. `disabled` has the seats that must not be
+    given an unassigned item.
+    """
     history = tables.all(
         "SELECT item, field, old, new FROM history WHERE position = ? ORDER BY n",
         (pack_position(row.position),),
@@ -55,6 +62,7 @@ def amended(
     # Neither the record of a stopped turn nor a result that no person asked for wakes a seat.
     if STOPPED in fields or row.by.name == UNASKED_RESULT:
         return replace(delivery, changes=())
+    # A wake has `lead_of` if it is about open work that has no assignee.
     changes = [
         _add_default_assignee(change, company, row.by.seat, disabled) if wake.lead_of else change
         for change, wake in zip(delivery.changes, row.wakes, strict=True)
@@ -113,6 +121,7 @@ class _Record:
         if not is_person(self.company, asked):
             return change
         key = str(change.metadata["key"])
+        # The stored text ends with the tool call by which an agent answers. Replace that.
         question = change.text.removesuffix(answer_call(key, int(number)))
         keep = f" ({KEEP_AUTOMERGE})" if self.company.has_merges else ""
         return replace(change, text=f"{question}`crewlet answer {argument(key)} TEXT`{keep}")
@@ -130,7 +139,8 @@ class _Record:
 
     def _unfollowed(self) -> set[str]:
         """Return the seats that the record takes off the followers, also a former assignee."""
-        return set(self.fields.get("followers", ("", ""))[0].split(", "))
+        removed, _added = self.fields.get("followers", ("", ""))
+        return set(removed.split(", "))
 
     def _named_followers(self) -> set[str]:
         """Return the seats that a write has ever named as followers of the item.

@@ -3,9 +3,13 @@
 A person can ask for a plan on an item (`--plan`). The assignee then only proposes the work, and it
 begins once a person has accepted the proposal. Each item that the planning turns file or assign
 becomes a part of the plan, and waits for that approval. A part that an agent files or rewrites
-later needs a new approval. That is decided with the write itself and stored in the same record, so
-no seat can be woken in between. `turns_plan` is the id of the plan that the writing turn works for,
-or ''.
+later needs a new approval.
+
+The `for_*` functions return the plan's next step, such as ASKED or CHANGED, as a `PlanEdit`. It is
+stored in the same record as the write, so no seat can be woken in between. `apply` carries it out.
+
+A plan has the id of its goal, the item on which it was asked for. `turns_plan` is the plan that the
+writing turn works for, or ''. The author of a turn that may only plan has `limited` set.
 """
 
 from collections.abc import Iterator, Mapping, Set
@@ -34,7 +38,11 @@ _FIRST_ROW_OF_PARTS: Final = 100
 def for_new_item(
     tables: Tables, parent: Item | None, state: str, by: Author, turns_plan: str
 ) -> PlanEdit | None:
-    """Return the step that makes a new item wait as a part, if any. Raises Rejected."""
+    """Return the step that makes a new item wait as a part, if any. Raises Rejected.
+
+    An agent's item waits if its turn works for a plan, or its parent belongs to one. A person's
+    item waits only if its parent still does.
+    """
     plan = _unless_cleared(tables, turns_plan) or (plans.plan_of(tables, parent) if parent else "")
     if not plan or not (by.role == SEAT or (parent and plans.waits(tables, parent))):
         return None
@@ -53,13 +61,15 @@ def for_change(
     if not fields:
         return None
     if plans.waits(tables, item):
+        # A move between `todo` and `doing` changes nothing that a person has to accept.
         if fields == {"state"} and item.open and state in ("todo", "doing"):
             return None
         check_not_finished(item.key, changed.get("state", ""), by)
         plan = plans.plan_of(tables, item)
         if state in OPEN_STATES and not item.open:
-            _add_part_step(tables, plan)
+            _add_part_step(tables, plan)  # only to refuse a reopened part that is one too many
         return PlanEdit(of=plan, step=plans.CHANGED if by.role == SEAT else plans.EDITED)
+    # The item does not wait now, but this change may make it wait.
     turns_plan = _unless_cleared(tables, turns_plan)
     if state in OPEN_STATES and (plan := _plan_to_join(tables, item, changed, by, turns_plan)):
         check_not_finished(item.key, changed.get("state", ""), by)
@@ -82,13 +92,18 @@ def _plan_to_join(
     """Return the plan for whose yes the item must wait after this change, or ''."""
     parent = by_id(tables, changed["parent"]) if changed.get("parent") else None
     is_goal = item.id in tags_of(tables, item, PLAN)
+    # A person's change makes an item wait only by moving it below one that waits.
     if by.role != SEAT:
         is_added = parent and plans.waits(tables, parent) and not is_goal
         return plans.plan_of(tables, parent) if parent and is_added else ""
     is_assigned = bool(changed.get("assignee"))
+    # The item belongs to an accepted plan. It needs a new yes if the agent rewrites it, or assigns
+    # it in a turn that only plans or that works for another plan.
     if own_plan := plans.plan_of(tables, item):
         is_taken_over = is_assigned and turns_plan and (by.limited or turns_plan != own_plan)
         return own_plan if is_taken_over or _rewrites(item, changed) else ""
+    # The item belongs to no plan. It joins one if the agent moves it below an item of a plan, or
+    # assigns it in a turn that works for a plan.
     if parent and (parent_plan := plans.plan_of(tables, parent)):
         return turns_plan or parent_plan
     return turns_plan if is_assigned else ""
@@ -169,10 +184,10 @@ def for_answer(tables: Tables, goal: Item, step: str, shown: int, by: Author) ->
     return PlanEdit(of=goal.id, step=step, parts=tuple(x.id for x in waiting if x.id != goal.id))
 
 
-def changers_among(steps: list[plans.Step], giver: str) -> Set[str]:
-    """Return who has made these steps, leaving out the edits of the person `giver`."""
+def changers_among(steps: list[plans.Step], approver: str) -> Set[str]:
+    """Return who has made these steps, leaving out the edits of the person `approver`."""
     edits = (plans.EDITED, plans.CHANGED)
-    return {one.by for one in steps if one.turn or one.by != giver or one.name not in edits}
+    return {one.by for one in steps if one.turn or one.by != approver or one.name not in edits}
 
 
 def apply(tables: Tables, change: Change, edit: PlanEdit) -> None:
