@@ -178,7 +178,7 @@ def test_a_yes_that_only_its_request_has_recorded_starts_no_turn(shop, monkeypat
         raise StoreUnavailable("the store did not answer")
 
     key = offered(shop)
-    monkeypatch.setattr(answers, "_is_answered_here", lambda run: True)
+    monkeypatch.setattr(answers, "_takes_answer_of", lambda run: True)
     monkeypatch.setattr(answers, "decide", fail_before_the_ack)
     ada_says(shop, key, "crewlet approve")
     shop.wait(lambda: shop.call("events", type="turn_trigger_skipped") or shop.requests[key][4:])

@@ -140,11 +140,13 @@ def counted(causes: Sequence[str], wakes: Sequence[Wake], limit: int) -> tuple[l
     if any(wake.resets and not wake.keeps_ci for wake in wakes):
         return [], True
     if limit and any(_is_one_too_many(wake, limit) for wake in wakes):
-        return [*causes] or [_FILED_CAUSE], False
+        return [*causes] or [_FILED_CAUSE], False  # the asker is stored only beside a cause
     failures = [wake for wake in wakes if wake.cause.startswith(_FAILED_CI_PREFIX)]
     if any(wake.resets for wake in wakes):
+        # An agent or a bot has changed the state. That clears all causes but the failed CI runs.
         causes = [cause for cause in causes if cause.startswith(_FAILED_CI_PREFIX)]
         wakes = failures
+    # If CI has failed, that is the turn's cause, because it outlasts a change of state.
     new = [wake.cause for wake in failures or wakes if wake.cause and wake.cause not in causes]
     if new and len(causes) >= limit:
         return list(causes), False
@@ -247,16 +249,17 @@ class LoopGuard:
         return None
 
     async def _count(
-        self, conversation: str, by_id: dict[str, Wake], this_seat: Asker, replaced: Asker | None
+        self, conversation: str, by_id: dict[str, Wake], this_seat: Asker, outdated: Asker | None
     ) -> Asker | None:
         """Count the turn in the conversation's row. Return None if it may run, else who asks.
 
-        That is the seat that the row names. If it names none, or the outdated `replaced`, it is
+        That is the seat that the row names. If it names none, or the `outdated` one, it is
         `this_seat`. If the store does not answer, the turn runs uncounted.
         """
         limit = self._company().approvals.loop_guard
         wakes = list(by_id.values())
         if limit and any(wake.by_bot for wake in wakes):
+            # A bot's comment counts as a reply to the last comment of an agent, if there is one.
             answered = await last_comment(self._store, conversation)
             cause = answered and f"reply to {answered}"
             wakes = [replace(wake, cause=cause) if wake.by_bot else wake for wake in wakes]
@@ -268,7 +271,7 @@ class LoopGuard:
             nonlocal who_asks
             causes, asker = _causes_and_asker(before)
             after, admitted = counted(causes, wakes, limit)
-            who_asks = None if admitted else this_seat if asker in (None, replaced) else asker
+            who_asks = None if admitted else this_seat if asker in (None, outdated) else asker
             if after and (kept := who_asks or asker):
                 after.append(kept.stored())
             return after
