@@ -46,7 +46,8 @@ OUTSIDER: Final = "You can only read it now, because this turn was woken from ou
 
 async def setup(host: Host) -> Parts:
     async def review(call: Call, turn: Turn) -> Outcome | Stopped:
-        if not _is_reported(turn):
+        """Run the turn, and send its answer back to the agent if it has left work unpushed."""
+        if not _reports_pushes(turn):
             return await call(turn)
         from crewlet.agents.review import reviewed  # most handlers never need a session
         from crewlet.features.coding.tools.report import review_unpushed
@@ -73,11 +74,13 @@ class CodingToolSource:
         that takes over a program which is at work in the checkout only gets that checkout.
         """
         spec = spec_of(turn)
-        block = enter_workspace(turn)
+        plain_context = enter_workspace(turn)
         if adopted_by(turn) is not None and _spec_for_tools(turn) is None:
-            return block
-        prepares = block is not None and spec is not None and (_is_sandboxed(turn) or spec.setup)
-        return self._open_checkout(turn) if prepares or _is_reported(turn) else block
+            return plain_context
+        prepares = (
+            plain_context is not None and spec is not None and (_is_sandboxed(turn) or spec.setup)
+        )
+        return self._open_checkout(turn) if prepares or _reports_pushes(turn) else plain_context
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
         """Return the turn's coding tools.
@@ -149,25 +152,26 @@ class CodingToolSource:
         if _runs_program(turn) and spec is None and not works_in_checkout(turn):
             return FeatureBriefing()
         if spec is None or agents is None or agents.workspaces is None:
-            closed = [IN_SANDBOX] if _is_sandboxed(turn) else []
-            notes = [*closed, *workspace.notes.split("\n")]
-            return briefing.split_notes(notes, len(closed) + workspace.own_notes)
+            # The turn has no coding tools, as for a program that works in the checkout itself.
+            sandbox_notes = [IN_SANDBOX] if _is_sandboxed(turn) else []
+            notes = [*sandbox_notes, *workspace.notes.split("\n")]
+            return briefing.split_notes(notes, len(sandbox_notes) + workspace.own_notes)
         session = await agent_session(turn)
         if spec.tools == PRIVATE and not session.insiders:
             return FeatureBriefing()
-        limit = ""
+        restriction = ""
         if spec.tools == "insiders" and not session.insiders:
-            limit = OUTSIDER  # the sentence that tells the model what it may not do
+            restriction = OUTSIDER
         has_past = bool(session.log.state.earlier or session.log.state.rounds)
         return await briefing.checkout_briefing(
-            agents.workspaces, workspace, limit, has_past=has_past
+            agents.workspaces, workspace, restriction, has_past=has_past
         )
 
     @asynccontextmanager
     async def _open_checkout(self, turn: Turn) -> AsyncIterator[None]:
         """Open the checkout and its sandbox for the turn, and register its tools' `Workbench`."""
         async with workspace_for(turn) as workspace, _cache_for(turn) as cache:
-            if _is_reported(turn):
+            if _reports_pushes(turn):
                 await keep_loss(turn)
             with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
                 spare = Spare()
@@ -220,7 +224,7 @@ async def _cache_for(turn: Turn) -> AsyncIterator[Path | None]:
     if workspace is None or agents is None or agents.workspaces is None:
         yield None
         return
-    if _is_reported(turn):
+    if _reports_pushes(turn):
         insiders = (await agent_session(turn, flush=False)).insiders
     else:
         insiders = from_insiders(turn.events, agents.company())
@@ -280,7 +284,7 @@ def _is_sandboxed(turn: Turn) -> bool:
     return bool(handler and (handler.program or handler.command))
 
 
-def _is_reported(turn: Turn) -> bool:
+def _reports_pushes(turn: Turn) -> bool:
     """Whether the node reports what the turn has pushed: a model or a program has a checkout.
 
     A user's own handler is left to say itself what it has done.
@@ -293,7 +297,7 @@ def _is_reported(turn: Turn) -> bool:
 
 def _report(turn: Turn) -> AbstractAsyncContextManager[object] | None:
     """Return the context that reports what the turn has pushed, or None if nothing is reported."""
-    if (workspace := open_workspace(turn)) is None or not _is_reported(turn):
+    if (workspace := open_workspace(turn)) is None or not _reports_pushes(turn):
         return None
     if state_of(turn).reviews:
         return None

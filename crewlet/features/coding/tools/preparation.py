@@ -84,12 +84,13 @@ async def set_up(
     that it makes from the seat's own work.
     """
     digest = hashlib.sha256(script.encode()).hexdigest()[:16]
-    # A success is noted as the folder `done/DIGEST_OF_PACKAGES` inside `.git`.
-    done = workspace.path / ".git" / f"{SET_UP}{digest}"
-    # The checkout's path is part of it, because a `.venv` does not work after a move.
+    # A success is noted as two nested folders in `.git`. The outer one says that this script has
+    # worked here, and the inner one for which lists of packages.
+    script_marker = workspace.path / ".git" / f"{SET_UP}{digest}"
     files = await checkout.files() if checkout else []
-    packages = done / digest_of_packages(f"{script} in {workspace.path}", files)
-    if packages.is_dir():
+    # The checkout's path is part of the digest, because a `.venv` does not work after a move.
+    packages_marker = script_marker / digest_of_packages(f"{script} in {workspace.path}", files)
+    if packages_marker.is_dir():
         return SetUp()
     log.info("workspace_setup_started", seat=turn.seat.handle, path=str(workspace.path))
     base = f"origin/{workspace.base}...HEAD"
@@ -112,24 +113,24 @@ async def set_up(
     turn.checkpoint()
     if result.code == 0:
         with suppress(OSError):
-            if not done.parent.is_symlink():
-                remove_tree(done)
-                packages.mkdir(parents=True)
+            if not script_marker.parent.is_symlink():
+                remove_tree(script_marker)
+                packages_marker.mkdir(parents=True)
         return SetUp(note)
-    if done.is_dir():  # a script may work only in a new checkout
+    if script_marker.is_dir():  # it has worked here; a script may work only in a new checkout
         return SetUp(
             f"The packages may be out of date, because {_problem(result)}", has_failed=True
         )
     if has_commits:  # the branch differs from its base, which may be the cause
         return SetUp(f"On this branch, {_problem(result)}", has_failed=True)
-    if checkout is not None and has_edits:
+    if checkout is not None and has_edits:  # try without them, to see whether they are the cause
         on_base, _ = await _run_on_base(turn, workspace, checkout, script)
         if on_base.code == 0:
             works = f"It is `{script}`, and works on {workspace.base} without them."
             return SetUp(f"With your edits, {_problem(result)}\n{works}", has_failed=True)
         result = on_base
-    lacking = checkout.unfilled.values() if checkout else ()
-    raise SeatBlocked(" ".join([_problem(result), *lacking]), fix=_fix_for(turn, result))
+    submodule_notes = checkout.unfilled.values() if checkout else ()
+    raise SeatBlocked(" ".join([_problem(result), *submodule_notes]), fix=_fix_for(turn, result))
 
 
 async def _undo_setup_changes(
@@ -143,12 +144,12 @@ async def _undo_setup_changes(
     """
     generated_from_work: list[str] = []
 
-    async def of_base(new: list[str]) -> list[str]:
+    async def also_made_on_base(new: list[str]) -> list[str]:
         result, missing = await _run_on_base(turn, workspace, checkout, script, new)
         generated_from_work.extend(missing if result.code == 0 else ())
         return sorted(set(new) - set(generated_from_work))
 
-    undone = await (await checkout.snapshot()).restore(of_base if has_work else None)
+    undone = await (await checkout.snapshot()).restore(also_made_on_base if has_work else None)
     notes = []
     if undone:
         names = listed([shown(name) for name in undone])

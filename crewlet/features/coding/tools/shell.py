@@ -103,6 +103,7 @@ class Shell:
         writable = [self._home, *filter(None, [self._cache])]
         uses_bwrap = spec.is_closed and not spec.wrapper and not syscalls.MACOS
         spare = self._spare if uses_bwrap else None
+        # A sandbox that is started ahead cannot know its command yet, so it reads that from stdin.
         stdin = request_for(program) if spare else b""
         argv = sandboxed(
             [] if spare else program,
@@ -113,6 +114,7 @@ class Shell:
             folder=self._checkout,
             connects=by != "node" or spare is not None,
         )
+        # The sandbox that was started ahead is used only if it was started from an equal recipe.
         recipe = spare and recipe_of(argv, variables, self._checkout, [self._checkout, *writable])
         async with watched(self._job, self._home, self._cache) as command:
             result = await run_process(
@@ -128,7 +130,7 @@ class Shell:
             )
         if spare and recipe and expects_more:
             spare.start(recipe)
-        if command.note:
+        if command.note:  # `watched` has stopped it, and says why
             return structs.replace(result, code=KILLED, stderr=f"error: {command.note}")
         return result if by == "node" else self._explained(result, hidden)
 
