@@ -6,7 +6,7 @@ from typing import Final, Protocol
 from crewlet.errors import CrewletError
 
 MAX_NUMBERS: Final = 4096
-"""The most numbers in one vector. With MAX_WINDOWS vectors, a record still fits the log."""
+"""The most numbers in one vector. With MAX_CHUNKS vectors, a record still fits the log."""
 
 PROBE: Final = "test"
 """A text that any working model takes."""

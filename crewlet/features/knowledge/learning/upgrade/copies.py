@@ -1,7 +1,10 @@
 """Migration: tags the lessons and episodes that releases up to 0.11.0 have logged.
 
+A lesson that a model has read is copied into the log of that conversation, and so is an episode.
+Today each copy has a tag with the id of its origin, by which an erasure of that origin finds it.
+
 Those releases logged only the wording, so the patterns here follow all of their wordings. A copy
-whose lesson or episode the seat no longer has gets the id that each erasure removes.
+whose lesson or episode the seat no longer has gets the id ANY_ORIGIN, which each erasure removes.
 """
 
 import re
@@ -154,49 +157,53 @@ def _on_one_line(text: str) -> str:
     return " ".join(text.split())
 
 
-def _converted(tagger: Tagger, told: Iterable[str], span: Span) -> Span:
-    """Tag the span's copies. `told` are the ids of those that a program's session may have."""
+def _converted(tagger: Tagger, in_session: Iterable[str], span: Span) -> Span:
+    """Return the span, a stretch of a log's rows, with its copies tagged.
+
+    `in_session` has the ids of the copies that an agent program's session may have. They are noted
+    in each row that starts a turn.
+    """
 
     def convert(row: bytes) -> bytes:
         row = edited(row, tagger.tagged) if _SIGNS.search(row) else row
-        if not told or started_at(row) is None or copies.PROGRAM_COPIES.encode() in row:
+        if not in_session or started_at(row) is None or copies.PROGRAM_COPIES.encode() in row:
             return row
         start = msgspec.json.decode(row)
-        start.setdefault("notes", {})[copies.PROGRAM_COPIES] = copies.noted("", told)
+        start.setdefault("notes", {})[copies.PROGRAM_COPIES] = copies.noted("", in_session)
         return msgspec.json.encode(start)
 
     return replace(span, rows=raw(convert(bytes(row)) for row in span.rows))
 
 
-async def _convert_log(keeping: LogStorage, tagger: Tagger, key: str) -> None:
+async def _convert_log(storage: LogStorage, tagger: Tagger, key: str) -> None:
     """Write the log again if it changes. Until that has ended, its old rows are still found."""
-    name, told = "", set[str]()
+    name, in_session = "", set[str]()
     try:
-        is_changed = await Segments(keeping.store, key).is_half_rewritten()
-        async for span in stored_spans(keeping.store, key):
+        is_changed = await Segments(storage.store, key).is_half_rewritten()
+        async for span in stored_spans(storage.store, key):
             name, text = span.conversation, text_of(span)
             is_changed = is_changed or _converted(tagger, (), span) != span
             if f'"{PROGRAM_SESSION}"' in text:
-                told |= tagger.lesson_ids
+                in_session |= tagger.lesson_ids
             if _RECALLED.search(text):
-                told.add(copies.ANY_ORIGIN)
-        if is_changed or told:
-            transcript = Transcript(keeping, key.partition(".")[0], name)
-            await transcript.rewrite(partial(_converted, tagger, told))
+                in_session.add(copies.ANY_ORIGIN)
+        if is_changed or in_session:
+            transcript = Transcript(storage, key.partition(".")[0], name)
+            await transcript.rewrite(partial(_converted, tagger, in_session))
     except UnreadableRow as error:
         log.warning("conversation_log_unreadable", key=key, error=str(error))
 
 
 async def _tag_copies(upgrade: Upgrade) -> None:
     store = archive_of(upgrade.store)
-    keeping = LogStorage(
+    storage = LogStorage(
         store, upgrade.clock, timedelta(hours=upgrade.settings.log_retention_hours)
     )
     logs = await log_keys(store)
     for handle in sorted({key.partition(".")[0] for key in logs}):
         lessons = [row.value for row in await LESSONS.readable(store, f"{handle}.")]
         episodes = [row.value for row in await EPISODES.readable(store, f"{handle}.")]
-        convert = partial(_convert_log, keeping, Tagger(handle, lessons, episodes))
+        convert = partial(_convert_log, storage, Tagger(handle, lessons, episodes))
         own = [key for key in logs if key.startswith(f"{handle}.")]
         await upgrade.each(own, convert, at_once=AT_ONCE)
 

@@ -1,4 +1,9 @@
-"""Decides which files an export writes and removes. It never loses a change to a file."""
+"""Decides which files an export writes and removes. It never loses a change to a file.
+
+The folder's state has a `SyncedPage` for each page of the last import or export. Its `file` is the
+digest of the file at that time, or '' if it had none, and its `content` that of the page. Comparing
+them with today's digests shows which side has changed.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
@@ -43,6 +48,7 @@ def steps_to_export(
     problems = []
     with_paths = list(_with_paths(pages, state))
     new_paths = {page.id: path for page, path, _ in with_paths}
+    # Remove the files of pages that are gone, or that now have another path.
     for id, synced in state.pages.items():
         if not synced.file or new_paths.get(id) == synced.path:
             continue
@@ -56,6 +62,7 @@ def steps_to_export(
                 "move the file away, or delete it with --force"
             )
     removed = {step.path for step in steps}
+    # Write the file of each page. `folders` has the base paths of the pages that have children.
     folders = {base_path.rpartition("/")[0] for _, _, base_path in with_paths}
     for page, path, base_path in with_paths:
         file_digest = None if path in removed else _digest(root, path)
