@@ -99,8 +99,8 @@ class Budgets:
         self._accounts = AccountStore(store)
         self._queue = queue
         self._clock = clock
-        self._corrections = Tasks()
-        self._items: dict[str, _ItemBudgets] = {}
+        self._background_writes = Tasks()
+        self._items: dict[str, _ItemBudgets] = {}  # by the turn's id
         self._interrupted = InterruptedSpending(self._accounts, queue, clock, fleet or Membership())
 
     @contextmanager
@@ -135,9 +135,10 @@ class Budgets:
         def forget(account: Account) -> bool:
             return account.unpublished.pop(id, None) is not None
 
-        if (phase := self._interrupted.phases.pop(id, None)) is not None:
-            for budget in phase[1]:  # the budgets whose accounts have the copies
-                self._corrections.start(self._write_with_retries(budget, forget))
+        if (watched := self._interrupted.phases.pop(id, None)) is not None:
+            _phase, budgets_with_copies = watched
+            for budget in budgets_with_copies:
+                self._background_writes.start(self._write_with_retries(budget, forget))
 
     async def admit(self, turn: Turn) -> None:
         """Raise BudgetExhausted if nothing is left, for a handler that reserves nothing."""
@@ -178,6 +179,7 @@ class Budgets:
                 await self._count_earlier_costs(budgets)
                 usages = await self.usages(budgets)
                 self._refuse_if_full(turn, usages, least)
+                # No limit is used up, so only other calls' reservations can be in the way.
                 amount = _granted(wanted, usages)
                 blocking = next((usage for usage in usages if not fits(usage, least)), None)
                 try_reserve = partial(
@@ -186,6 +188,8 @@ class Budgets:
                 if blocking is None and (reservation := await try_reserve()):
                     return reservation
                 refusal = refusals.reserved(blocking or usages[0])
+                # If this is raised, the seat is held. `is_over` tells the node when to let the seat
+                # try again.
                 refusal.is_over = partial(self._is_decided, budgets, least)
             except (StoreUnavailable, TimeoutError) as error:
                 refusal = refusals.unknown(error)
@@ -248,7 +252,7 @@ class Budgets:
         now = self._clock.now()
         reservation = AccountReservation(amount_of(tokens, usd), (), now, turn.seat.handle)
         tasks = [
-            self._corrections.start(self._charge(one, reservation))
+            self._background_writes.start(self._charge(one, reservation))
             for one in self._budgets_of(turn)
         ]
         if tasks:
@@ -292,8 +296,8 @@ class Budgets:
         return found
 
     async def close(self) -> None:
-        """Give pending corrections a moment. The reservations of the others will lapse."""
-        await self._corrections.stop(LONGEST_PAUSE_S)
+        """Give pending writes a moment. A reservation that is not settled by then will lapse."""
+        await self._background_writes.stop(LONGEST_PAUSE_S)
 
     def _windows(self, budget: Budget, now: datetime) -> dict[Period, Window]:
         is_item = budget.kind == "item"
@@ -400,7 +404,7 @@ class Budgets:
             phase_id = self._interrupted.watch(quote.phase if quote else None, budgets[-1])
             return Reservation(reservation_id, amount, budgets, phase_id)
         finally:
-            if not confirmed:
+            if not confirmed:  # refused, failed or cancelled: release what may have been written
                 unwanted = Reservation(reservation_id, amount, tuple(touched))
                 self._settle_in_background(unwanted, Amount(), may_arrive=not is_refused)
 
@@ -435,7 +439,7 @@ class Budgets:
             )
             self._interrupted.reservations.discard(reservation.id)
 
-        return self._corrections.start(settle_in_all())
+        return self._background_writes.start(settle_in_all())
 
     async def _write_with_retries(self, budget: Budget, edit: Callable[[Account], bool]) -> None:
         """Edit an account, and keep trying for as long as the store is unavailable."""

@@ -83,7 +83,7 @@ class UsagePublisher:
             written = self._store.health().written
             entry = await self._log.get(self._subject)
             body = b"" if entry is None else entry.body
-            if body != self._progress:
+            if body != self._progress:  # the log is not as this process left it, so count anew
                 self._days.clear()
             elif written == self._written:
                 return
@@ -99,11 +99,13 @@ class UsagePublisher:
         now = self._log.clock.now()
         today = micros(now) // DAY
         published = _decoded(entry, Progress) or Progress(node=self._node_id, at=now)
-        heads = await self._store.heads()
+        heads = await self._store.heads()  # the last row of each file, by the file's number
         heads = {file: head for file, head in heads.items() if -2 <= today - file <= KEEP_DAYS}
         changed = [file for file, head in heads.items() if published.cursors.get(file) != head]
         if not changed:
             return b""
+        # `starts` has the instant at which each published day began. It stays the same if the
+        # company's time zone changes, so that no event is counted on two days.
         calendar = Calendar(self._zone(), published.starts)
         for day in sorted({day for file in changed for day in calendar.days_in(file)}):
             await self._publish_day(day, calendar, heads)
