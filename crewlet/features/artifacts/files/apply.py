@@ -2,9 +2,10 @@
 
 Storage is content-addressed: the bytes of a file are named by their SHA-256, and kept in blobs. An
 upload first stages its contents, and then adds a version whose files name them. Contents and blobs
-to which nothing refers are garbage-collected after a grace period.¶The table `piece` lists the
-blobs of each content, and `stray` the orphaned blobs, which belong to none. `content.unnamed_since`
-is the time since which no file has referred to a content.
+to which nothing refers are garbage-collected after a grace period.
+
+The table `piece` lists the blobs of each content, and `stray` the orphaned blobs, which belong to
+none. `content.unnamed_since` is the time since which no file has referred to a content.
 """
 
 from collections.abc import Callable, Mapping

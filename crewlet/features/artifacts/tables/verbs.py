@@ -76,8 +76,8 @@ VERBS: Final[Mapping[str, Operation[Run]]] = {
         _write,
         route="POST /data/{store}",
         about="Create a store, or change and claim its rows",
-        body_bytes=6 * MAX_WRITE_BYTES,
-        counts_as="harmless",  # a client may write each byte as a JSON escape
+        body_bytes=6 * MAX_WRITE_BYTES,  # a client may write each byte as a JSON escape
+        counts_as="harmless",
     ),
     "data.import": Operation(
         files.DataImport,

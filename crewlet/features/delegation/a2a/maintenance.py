@@ -77,7 +77,7 @@ class UndeliveredReplies:
             self._waiting.pop(entry.key, None)
 
     def due(self, now: float) -> list[str]:
-        """The channels to check now. Each is due every LATE_S, at most LATE_TRIES times."""
+        """The channels to check now. Each is due every LATE_ANSWER_S, up to MAX_LATE_CHECKS."""
         found = [id for id, (at, _) in self._waiting.items() if at <= now]
         for id in found:
             _, tries = self._waiting.pop(id)

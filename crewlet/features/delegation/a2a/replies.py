@@ -1,7 +1,10 @@
 """Returns a turn's final text to the colleague that asked the question.
 
-If A asks B, the answer is normally that of B's turn. If B first asks C, then A gets the answer of
-the later turn of B that ends B's `Inquiry`.
+If A asks B, a `Channel` stores the question and its answer. That is normally the text of B's turn.
+
+If B first asks C, B's turn ends without an answer for A. An `Inquiry` then records that A's
+question, one of its `callers`, still waits. A gets the answer of the later turn of B that ends that
+inquiry. Likewise, if B's turn starts a long run, A gets the answer of the turn after its end.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -38,7 +41,7 @@ REFUSAL_PREFIX: Final = "its answer was not taken: "
 log = structlog.get_logger(__name__)
 
 
-def _proof_of(message: ReceivedMessage) -> str:
+def _ledger_id_of(message: ReceivedMessage) -> str:
     """Return the id under which the ledger records that this message's turn has answered."""
     return resumed_key(task) if (task := woken_task(event_of(message))) else message.id
 
@@ -97,7 +100,7 @@ class ReplyOutbox:
             turn_id=finished.turn_id,
             work_key=work_key(message.id for message in finished.messages),
             epoch=finished.epoch,
-            proof=_proof_of(finished.messages[0]),
+            proof=_ledger_id_of(finished.messages[0]),
             has_failed=finished.result is not None and finished.result.outcome != FINISHED,
         )
         try:
@@ -123,7 +126,7 @@ class ReplyOutbox:
                 for channel, _ in await self._channels_of_ended_inquiries(handle, inquiries)
             ]
             sent = [
-                await self._send(handle, channel, [*map(_proof_of, messages)])
+                await self._send(handle, channel, [*map(_ledger_id_of, messages)])
                 for channel in channels
             ]
         except (BrokerError, CrewletError) as error:

@@ -2,7 +2,8 @@
 
 Each data node has a copy of a log, and reports how far that has come. Old records are trimmed only
 when no copy needs them. `retention evict` stops that wait for one node, and `retention re-anchor`
-recovers a log from this node's copy.
+recovers a log from this node's copy. The verbs act through each log's `LogKeeper`, which exists
+only on a node that runs a copy of it.
 """
 
 import asyncio
@@ -203,7 +204,7 @@ class RetentionVerbs:
         counts_as="harmless",
         **_EVICTION_OPTIONS,
     )
-    async def admit(self, args: OfNode, caller: Caller) -> Rows:
+    async def readmit(self, args: OfNode, caller: Caller) -> Rows:
         if args.node == self._node_id:
             raise Refused("self", f"{args.node} cannot readmit itself; add --on with another node")
         keepers = await self._keepers_for_node(args.node)

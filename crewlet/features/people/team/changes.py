@@ -2,6 +2,9 @@
 
 The text is parsed, the data is changed, and `rewrite.py` edits the text to match. `rules.py` then
 decides whether the result is allowed.
+
+The functions here change a `Level` in place: the mapping of the company, of a unit or of a role.
+Its `outer` has the levels around it, from the company inwards.
 """
 
 import copy
@@ -141,14 +144,14 @@ def _repoint(data: dict[str, Data], env: Variables, names: set[str], handle: str
 
 def _set_all(level: Level, change: Change) -> None:
     for key, value in change.set.items():
-        typed = _typed(value)
-        _check(level, key, typed, hires=change.op == "hire")
+        text = _as_text(value)
+        _check(level, key, text, hires=change.op == "hire")
         inherits = level.kind == "role" and not level.data.get("handler")
         inherited = (level.outer[0].data.get("handler") if inherits else None) or {}
         if key.startswith("handler.") and "agent" in inherited:
             # A role's handler replaces the company's as a whole, so it starts as a copy of that.
             _put(level.data, "handler", copy.deepcopy(inherited))
-        _set(level.data, key.split("."), typed)
+        _set(level.data, key.split("."), text)
 
 
 def _check(level: Level, key: str, value: Data, *, hires: bool) -> None:
@@ -157,6 +160,7 @@ def _check(level: Level, key: str, value: Data, *, hires: bool) -> None:
     rules.py would refuse most of these too, but only after parsing. That expands `${NAME}`
     references, whose values could then appear in an error message.
     """
+    # A form may switch a role's tool server off with `tools.NAME: none`, and on again.
     is_switch = level.kind == "role" and key.startswith("tools.") and key.count(".") == 1
     if is_switch and value not in ("none", None):
         raise Refused("locked", f"{shown(key)} takes `none` or null; else {IN_THE_FILE}", exit=3)
@@ -178,12 +182,12 @@ def _check(level: Level, key: str, value: Data, *, hires: bool) -> None:
         raise Refused("bad_args", "`manages` is a list of handles", exit=2)
 
 
-def _typed(value: object) -> Data:
+def _as_text(value: object) -> Data:
     """Return a form's value as trimmed text, or lists and mappings of it, without empty parts."""
     if isinstance(value, dict):
-        return {key: text for key, one in value.items() if (text := _typed(one))}
+        return {key: text for key, one in value.items() if (text := _as_text(one))}
     if isinstance(value, list):
-        return [text for one in value if (text := _typed(one))]
+        return [text for one in value if (text := _as_text(one))]
     return None if value is None else str(value).replace("\r\n", "\n").strip() or None
 
 
