@@ -4,8 +4,8 @@ An id may name a request, a lesson, a dead letter or an item, and each takes ano
 node. An item's key is the hard case: it may mean a request to merge, a question, a branch that
 has passed its check but has no open request, or only an item in review.
 
-The node's requests, such as "merge this?", have ids such as `approval-3f9c2a71d0`. `decision` is
-the text `yes`, `no` or `no: REASON`.
+The node's requests, such as "merge this?", have ids such as `approval-3f9c2a71d0`. A decision is
+passed as `text`: `yes`, `no` or `no: REASON`.
 
 `crewlet refuse ENG-7` takes this path:
 
@@ -24,8 +24,7 @@ Three kinds of JSON object occur here. A `row` is an entry of the person's inbox
   blocker, for example), `approved` (about to be merged), `submitted` (to its pull request),
   `merged` or `withdrawn` (its item was closed or reassigned). `Landing.state` has all.
 
-`data` is the node's data folder. `StateCall(data, True, {})` is a client of the tracker that writes
-when it is called, and has no options. The public functions return rows to print, or raise Failed.
+`data` is the node's data folder. The public functions return rows to print, or raise Failed.
 """
 
 import json
@@ -93,7 +92,7 @@ def decide_merge(
     shown = {"shown": review["listing"]} if has_read_all and text == "yes" else {}
     if review["request"]:
         answer = {"handle": review["seat"], "run_id": review["request"], "text": text}
-        return _act(data, "run.answer", answer | shown | _flag(automerge))
+        return _act(data, "run.answer", answer | shown | _automerge_argument(automerge))
     if text != "yes":
         return _decide_item(review["key"], text, data, automerge=automerge)
     yes = {"handle": review["seat"], "of": review["key"], "commit": review["commit"], "text": text}
@@ -102,6 +101,11 @@ def decide_merge(
 
 def _act(data: Path, verb: str, args: Mapping[str, object]) -> list[Row]:
     return [json.loads(row) for row in ask(data, verb, args)]
+
+
+def _tracker(data: Path) -> StateCall:
+    """Return a client of the tracker. Calling it writes, and its method `read` reads."""
+    return StateCall(data, writes=True, options={})
 
 
 def say_no(id: str, reason: str, data: Path, *, automerge: bool = False) -> list[Row]:
@@ -115,17 +119,17 @@ def say_no(id: str, reason: str, data: Path, *, automerge: bool = False) -> list
     if not ITEM_KEY.fullmatch(id):
         return decide(id, text, data, automerge=automerge)
     waiting = (row for row in map(json.loads, ask(data, "todo")) if _is_about(row, id))
-    request = next((row for row in waiting if row["tool"] == PLAN), None)
-    plan = request and proposal_of(PLAN, request["arguments"])
-    # Before its first yes, the answer to the plan is the item's no, and holds all its work.
-    is_due = (not plan or plan.has_begun) and _can_store_no(id, data)
-    stored = _act(data, "workspace.refuse", {"key": id}) if is_due else []
-    if request:
-        return settle(request, text, data, automerge=automerge)
+    plan_request = next((row for row in waiting if row["tool"] == PLAN), None)
+    plan = plan_request and proposal_of(PLAN, plan_request["arguments"])
+    # If a plan waits for its first yes, refusing that plan already holds all work of the item.
+    needs_stored_no = (not plan or plan.has_begun) and _can_store_no(id, data)
+    stored = _act(data, "workspace.refuse", {"key": id}) if needs_stored_no else []
+    if plan_request:
+        return settle(plan_request, text, data, automerge=automerge)
     if not stored or _awaits_verdict(row_of(id, data), reason, data):
         return decide(id, text, data, automerge=automerge)
     if reason:
-        StateCall(data, True, {})("work.comment", {"key": id, "text": reason})
+        _tracker(data)("work.comment", {"key": id, "text": reason})
     return set_automerge(id, data) if automerge else stored
 
 
@@ -133,7 +137,7 @@ def set_automerge(key: str, data: Path, *, off: bool = False) -> list[Row]:
     return _act(data, "workspace.automerge", {"key": key, "off": off})
 
 
-def _flag(automerge: bool) -> dict[str, bool]:
+def _automerge_argument(automerge: bool) -> dict[str, bool]:
     return {"automerge": True} if automerge else {}
 
 
@@ -153,7 +157,7 @@ def _awaits_verdict(row: Row, reason: str, data: Path) -> bool:
     """
     if row["kind"] in _YES_OR_NO_KINDS and row["kind"] != "review":
         return True
-    item = StateCall(data, True, {}).read("work.show", {"key": row["id"], "comments": 1})
+    item = _tracker(data).read("work.show", {"key": row["id"], "comments": 1})
     has_work = any(one["request"] or _is_pending(one) for one in branches_of(data, row["id"]))
     return has_work or bool(reason and item["state"] == "review")
 
@@ -205,7 +209,7 @@ def row_of(id: str, data: Path) -> Row:
         return {"kind": "approval", "id": id, "handle": handle}
     # An item can be missing from the inbox, which may list its request to merge instead. And a
     # branch can still take a decision after its request has ended.
-    if ITEM_KEY.fullmatch(id) or _unasked_work(id, data):
+    if ITEM_KEY.fullmatch(id) or _branches_without_request(id, data):
         return {"kind": "review", "id": id}
     raise _no_request(id)
 
@@ -214,6 +218,7 @@ def _seat_of_replaced_request(id: str, data: Path) -> str:
     """If `id` is a request that a newer one may have replaced, return its seat, else ''."""
     if not id.startswith("approval-"):
         return ""
+    # It may be an earlier request for a plan that waits now, or else an earlier request to merge.
     for seat in {
         row["handle"] for row in map(json.loads, ask(data, "todo")) if row["tool"] == PLAN
     }:
@@ -238,10 +243,10 @@ def settle(row: Row, text: str, data: Path, *, automerge: bool = False) -> list[
     Raises Failed if an answer cannot settle it.
     """
     id = row["id"]
-    flag = _flag(automerge)
+    flag = _automerge_argument(automerge)
     if automerge and row["kind"] in ("lesson", "failed", "held", "alarm"):
         raise Failed(f"{id[:64]!r} has no work that automerge could cover", USAGE)
-    write = StateCall(data, True, {})
+    write = _tracker(data)
     match row["kind"]:
         case "question" | "approval" | "loop":
             if row["kind"] == "approval":
@@ -310,7 +315,7 @@ def _done(target: str, outcome: str) -> list[Row]:
     return [{"target": target, "node": "", "changed": True, "note": outcome}]
 
 
-def _unasked_work(id: str, data: Path) -> list[Row]:
+def _branches_without_request(id: str, data: Path) -> list[Row]:
     """Return the unmerged branches that have no waiting request.
 
     `id` is an item's key, or the id of an earlier request to merge.
@@ -365,14 +370,14 @@ def _decide_work(
     branches. A no goes to all that are not withdrawn. If there is such a branch, the no also goes
     to the branches that do have a request.
     """
-    unasked = [one for one in _unasked_work(id, data) if state in ("", one["state"])]
+    unasked = [one for one in _branches_without_request(id, data) if state in ("", one["state"])]
     if text == "yes":
         current = _most_current(unasked)
         ready = [one for one in current if one["mergeable"] or one["approved"] or _is_on_forge(one)]
         chosen = ready[:1]
     elif chosen := [one for one in unasked if one["state"] != "withdrawn"]:
         chosen += [one for one in branches_of(data, id) if one["request"]]
-    decisions = [{**_decision(id, work, text), **_flag(automerge)} for work in chosen]
+    decisions = [{**_decision(id, work, text), **_automerge_argument(automerge)} for work in chosen]
     return [row for one in decisions for row in _act(data, "workspace.decide", one)]
 
 
@@ -383,7 +388,7 @@ def _stop_merge(id: str, data: Path) -> bool:
     includes a `failed` branch: if the base was at fault, the node checks it again and may merge it.
     """
     states = ("failed", "approved", "submitted")
-    under_way = [one for one in _unasked_work(id, data) if one["state"] in states]
+    under_way = [one for one in _branches_without_request(id, data) if one["state"] in states]
     for work in under_way:
         list(ask(data, "workspace.decide", _decision(id, work, "no")))  # `ask` is lazy
     return bool(under_way)
@@ -408,8 +413,12 @@ def _decide_item(key: str, text: str, data: Path, *, automerge: bool = False) ->
         return accept(key, data)
     if text == "no":
         raise Failed(f'say what must change: crewlet refuse {argument(key)} "REASON"', USAGE)
-    back = {"state": "doing", "comment": text.removeprefix("no: "), **_flag(automerge)}
-    StateCall(data, True, {})("work.set", {"key": key, "if_match": item["version"], **back})
+    back = {
+        "state": "doing",
+        "comment": text.removeprefix("no: "),
+        **_automerge_argument(automerge),
+    }
+    _tracker(data)("work.set", {"key": key, "if_match": item["version"], **back})
     return _done(key, "sent back")
 
 
@@ -426,15 +435,13 @@ def accept(key: str, data: Path) -> list[Row]:
             close = f"crewlet work set {argument(key)} --state done"
             way = f"send it back to be asked again, or run `{close}`"
             raise Failed(f"the work on {key} is not merged, and no merge waits; {way}", REFUSED)
-    StateCall(data, True, {})(
-        "work.set", {"key": key, "if_match": item["version"], "state": "done"}
-    )
+    _tracker(data)("work.set", {"key": key, "if_match": item["version"], "state": "done"})
     return _done(key, "accepted")
 
 
 def _in_review(key: str, data: Path) -> Row:
     """Return the item. Raises Failed unless its state is `review`."""
-    item = StateCall(data, True, {}).read("work.show", {"key": key, "comments": 1})
+    item = _tracker(data).read("work.show", {"key": key, "comments": 1})
     if item["state"] != "review":
         raise Failed(f"{key} is not in review, but {item['state']}; see `crewlet report`", REFUSED)
     return item

@@ -90,37 +90,39 @@ async def try_turns(
     the same names. A failure is then tried again without them, to see whether they are the cause.
     """
     workspaces = dict(_workspaces(company, offline))
-    tried = _scripted(company, workspaces, offline)
+    scripted = _scripted(company, workspaces, offline)
     names = unusual_names(node_data) if node_data else []
+    # The findings that the path could have failed, each with its seat.
     depends_on_path = dict(_running_scripts(workspaces)) if names else {}
     failed_with_names: list[Finding] = []
 
-    def add_unless_doubted(finding: Finding) -> None:
-        is_doubted = finding.state == "failed" and finding.check in depends_on_path
-        (failed_with_names.append if is_doubted else add)(finding)
+    def add_or_keep_for_retry(finding: Finding) -> None:
+        may_be_the_path = finding.state == "failed" and finding.check in depends_on_path
+        (failed_with_names.append if may_be_the_path else add)(finding)
 
-    probe = _Probe(company, add_unless_doubted)
-    async with _node(tried, folder, node_data, names, probe.setup) as node:
-        for name in tried.posting.apps:
+    probe = _Probe(company, add_or_keep_for_retry)
+    async with _node(scripted, folder, node_data, names, probe.setup) as node:
+        for name in scripted.posting.apps:
             add(await _app(node, name))
         for seat in company.agents():
             handler = company.handler_of(seat)
             if handler is not None and (handler.agent or seat.handle in workspaces):
                 spec = workspaces.get(seat.handle)
-                add_unless_doubted(await _turn(node, probe, seat.handle, spec))
+                add_or_keep_for_retry(await _turn(node, probe, seat.handle, spec))
 
     async def passes(check: str, in_path: list[str]) -> bool:
         """Try the finding `check` again, with the folder names `in_path` in the node's path."""
         handle = depends_on_path[check]
         again: list[Finding] = []
         probe = _Probe(company, again.append)
-        async with _node(tried, folder, node_data, in_path, probe.setup) as node:
+        async with _node(scripted, folder, node_data, in_path, probe.setup) as node:
             again.append(await _turn(node, probe, handle, workspaces[handle]))
         return any((one.state, one.check) == ("ok", check) for one in again)
 
     for finding in failed_with_names:
         note(f"the {finding.check} has failed; trying whether the data folder's path is the cause")
-        # In this order, a test that fails every second time does not seem to follow the path.
+        # The path is blamed only after two passes without the names, and then a failure with them.
+        # With one pass, a test that fails every second time would seem to follow the path.
         if node_data is None or not await passes(finding.check, []):
             add(finding)
         elif await passes(finding.check, []) and not await passes(finding.check, names):
@@ -147,8 +149,8 @@ async def try_tool_servers(
     if offline or not seats:
         return [Finding(*line) for line in await tool_servers(company, folder, offline=offline)]
     specs = {one.handle: replace(company.workspaces[one.handle], tools="all") for one in seats}
-    tried = _scripted(company, specs, offline)
-    async with _node(tried, folder, node_data, unusual_names(node_data)) as node:
+    scripted = _scripted(company, specs, offline)
+    async with _node(scripted, folder, node_data, unusual_names(node_data)) as node:
         scopes = {seat.handle: await operator_scope(node.parts.agents, seat) for seat in seats}
         lines = await tool_servers(company, folder, offline=False, scopes=scopes)
     return [Finding(*line) for line in lines]
@@ -156,9 +158,9 @@ async def try_tool_servers(
 
 def _scripted(company: Company, workspaces: Mapping[str, WorkspaceSpec], offline: bool) -> Company:
     """Return the company for the temporary node: cut off from the outside, with `workspaces`."""
-    tried = cut_off(company, lambda spec: spec.agent is None)
+    isolated = cut_off(company, lambda spec: spec.agent is None)
     apps = {} if offline else company.posting.apps
-    return replace(tried, workspaces=workspaces, posting=replace(tried.posting, apps=apps))
+    return replace(isolated, workspaces=workspaces, posting=replace(isolated.posting, apps=apps))
 
 
 def _running_scripts(workspaces: Mapping[str, WorkspaceSpec]) -> Iterator[tuple[str, str]]:
@@ -183,9 +185,9 @@ def _blaming_the_path(finding: Finding, data: Path, folder: Path) -> Finding:
 
 @asynccontextmanager
 async def _node(
-    tried: Company, folder: Path, node_data: Path | None, names: list[str], *added: Feature
+    company: Company, folder: Path, node_data: Path | None, names: list[str], *added: Feature
 ) -> AsyncIterator[Node]:
-    """Run a temporary node of the company `tried`, with the `added` features.
+    """Run a temporary node of the company, with the `added` features.
 
     The path of its data folder contains the folders `names`. It uses the same base branches as the
     real node, whose data folder is `node_data`.
@@ -194,7 +196,7 @@ async def _node(
         if node_data is not None:
             copy_bases(node_data, data)
         broker = MemoryBroker().client("doctor")
-        node = Node(tried, folder=folder, broker=broker, data=data, web=False)
+        node = Node(company, folder=folder, broker=broker, data=data, web=False)
         node.features.remove(polling.setup)
         node.features.extend(added)
         async with node:

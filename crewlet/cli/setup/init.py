@@ -134,17 +134,16 @@ def init(yes: bool, out: Output, **values: Any) -> int:
         if options.wants_team:
             flags = "--template, --mission, --repo, --person, --login and --provider"
             raise Failed(f"{flags} need --handler agent, claude, codex or gemini", USAGE)
-        _own_code(options, ask, out)
+        _create_minimal(options, ask, out)
     else:
-        _team(options, ask, out)
+        _create_team(options, ask, out)
     return OK
 
 
-def _team(options: _Options, ask: _Questions, out: Output) -> None:
+def _create_team(options: _Options, ask: _Questions, out: Output) -> None:
     """Ask what the options leave open, and write a company from a template."""
     from crewlet import logs
-    from crewlet.cli.setup import init_team as here
-    from crewlet.cli.setup import init_workspace
+    from crewlet.cli.setup import init_team, init_workspace
     from crewlet.cli.setup.notices import local_zone, url_for_notices
     from crewlet.company import env_file
     from crewlet.company.templates import NOTIFY_URL, TEMPLATES, Team
@@ -158,26 +157,27 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     mission = ask(options.mission, "What should the company do?", template.mission)
     handler, provider = _worker(options, ask, variables)
     if handler in OWN_CODE:
-        _own_code(replace(options, handler=handler), _Questions(silent=True), out)
+        _create_minimal(replace(options, handler=handler), _Questions(silent=True), out)
         return
     if handler == "agent" and provider in ("openai", _LOCAL):
         options = _with_server(options, ask, is_local=provider == _LOCAL)
         provider = "openai"
-    key = here.key_variable(handler, provider, options.base_url or "", variables)
-    keys = {key: variables.get(key) or ("" if ask.silent else here.ask_for_key(key))} if key else {}
-    usual = here.default_repo(folder) if template is TEMPLATES["software"] else here.NONE
+    # `key` and `token` are names of variables. `keys` has the value of each for `.env`, or ''.
+    key = init_team.key_variable(handler, provider, options.base_url or "", variables)
+    keys = {key: _api_key(key, variables, ask)} if key else {}
+    usual = init_team.default_repo(folder) if template is TEMPLATES["software"] else init_team.NONE
     repo = ask(options.repo, "Which repository? A path, a URL, `new` or `none`", usual)
-    token = here.GIT_TOKEN if repo.startswith(("https://", "http://")) else ""
+    token = init_team.GIT_TOKEN if repo.startswith(("https://", "http://")) else ""
     if token:
-        keys[token] = variables.get(token) or ("" if ask.silent else here.ask_for_token())
-    in_file = here.repo_in_file(repo, folder)
+        keys[token] = variables.get(token) or ("" if ask.silent else init_team.ask_for_token())
+    in_file = init_team.repo_in_file(repo, folder)
     facts = init_workspace.NEW
-    if repo != here.NEW:
+    if repo != init_team.NEW:
         facts = init_workspace.examine(in_file, folder, keys.get(token, ""))
     account = init_workspace.checked_login(facts, keys.get(token, ""), options.login or "")
     setup, check = _commands(facts, ask)
     forge = facts.address.vendor if facts.address and check else ""
-    person = options.person or here.person_here(folder)
+    person = options.person or init_team.person_here(folder)
     if url := url_for_notices(variables.get(NOTIFY_URL), silent=ask.silent):
         keys[NOTIFY_URL] = url
     if forge and asks_login:
@@ -185,11 +185,11 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     if options.login and not forge:
         note("--login is not used, because this company opens no pull requests")
     team = Team(
-        name=_folders_name(folder) if options.name is None else options.name.strip(),
+        name=_name_of_folder(folder) if options.name is None else options.name.strip(),
         template=template,
         mission=mission,
         person=person,
-        login=here.handle_of(person),
+        login=init_team.handle_of(person),  # in crewlet; `account` is the login at the forge
         workers=tuple(map(str.strip, options.roles)) or (template.worker,),
         handler=handler,
         provider=provider,
@@ -212,6 +212,13 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     _write_team(team, folder, keys, facts, out)
 
 
+def _api_key(name: str, variables: Mapping[str, str], ask: _Questions) -> str:
+    """Return the value of the variable `name`, or else what the user types, or ''."""
+    from crewlet.cli.setup.init_team import ask_for_key
+
+    return variables.get(name) or ("" if ask.silent else ask_for_key(name))
+
+
 def _commands(facts: RepositoryFacts, ask: _Questions) -> tuple[str, str]:
     """Return `setup` and `check`: the proposed commands, unless the user changes them."""
     from crewlet.cli.setup.init_team import NONE
@@ -229,18 +236,17 @@ def _write_team(
     team: Team, folder: Path, keys: dict[str, str], facts: RepositoryFacts, out: Output
 ) -> None:
     """Write the team's files and print the next steps. `keys` are the variables for `.env`."""
-    from crewlet.cli.setup import init_team as here
-    from crewlet.cli.setup import init_workspace
+    from crewlet.cli.setup import init_team, init_workspace
     from crewlet.company import env_file
     from crewlet.company.templates import LABEL
 
     is_new = facts is init_workspace.NEW
     company = _parsed(team.text(), keys)
     written = _write(folder, {str(COMPANY_FILE): team.text()})
-    notes = list(here.finish(folder, team, keys, new_repo=is_new))
+    notes = list(init_team.finish(folder, team, keys, new_repo=is_new))
     written += [folder / env_file.NAME, folder / ".gitignore"]
     if is_new:
-        written.append(folder / here.NEW_REPO)
+        written.append(folder / init_team.NEW_REPO)
     stored = env_file.read(folder)
     steps = [f"crewlet secret set {name}" for name in keys if not stored.get(name)]
     task = f"work new {argument(team.template.first_task)} --assignee {company.seats[2].handle}"
@@ -286,7 +292,7 @@ def _worker(options: _Options, ask: _Questions, variables: Mapping[str, str]) ->
     return handler or "agent", provider or next(filter(None, with_key), "anthropic")
 
 
-def _own_code(options: _Options, ask: _Questions, out: Output) -> None:
+def _create_minimal(options: _Options, ask: _Questions, out: Output) -> None:
     """Write a minimal company for one of the handlers in OWN_CODE, and print the next steps."""
     from crewlet.cli.setup.notices import local_zone
     from crewlet.company.sections.endpoint import BASE_URL
@@ -297,7 +303,7 @@ def _own_code(options: _Options, ask: _Questions, out: Output) -> None:
     base_url = options.base_url
     if handler != "openai" and (model is not None or base_url is not None):
         raise Failed("--model and --base-url need a handler that has a model", USAGE)
-    name = ask(options.name, "Name of the company", _folders_name(options.folder))
+    name = ask(options.name, "Name of the company", _name_of_folder(options.folder))
     if not (roles := options.roles):
         listed = ask(None, "Roles of its agents, separated by commas", "Developer")
         roles = tuple(filter(str.strip, listed.split(","))) or ("Developer",)
@@ -320,7 +326,7 @@ def _own_code(options: _Options, ask: _Questions, out: Output) -> None:
     _report(out, company, _write(options.folder, files), steps, [])
 
 
-def _folders_name(folder: Path) -> str:
+def _name_of_folder(folder: Path) -> str:
     return folder.resolve().name or "Company"
 
 

@@ -80,7 +80,7 @@ class TaskWait:
         default time limit is extended to TIMEOUT_S after that run's deadline.
         """
         until = time.monotonic() + self._limit_s
-        deadline = None
+        run_deadline = None
         shows_words = out.format == "table" and sys.stdout.isatty()
         while True:
             try:
@@ -94,19 +94,19 @@ class TaskWait:
                         return
                     if row and row not in self._reported:
                         self._reported.add(row)
-                        deadline = progress.get("deadline", deadline)
-                        if deadline and self._timeout_s is None:
-                            until = time.monotonic() + seconds_until(deadline) + TIMEOUT_S
+                        run_deadline = progress.get("deadline", run_deadline)
+                        if run_deadline and self._timeout_s is None:
+                            until = time.monotonic() + seconds_until(run_deadline) + TIMEOUT_S
                         self._report(progress)
                     yield None
-                else:
+                else:  # the rows have ended without a final one
                     stopped = f"the node stopped before {self._handle} answered"
                     raise NoReply(f"{stopped}; the task is stored as {self.event_id}")
-            except NotServed:
+            except NotServed:  # the node refuses to stream the words, so wait without them
                 shows_words = False
             except Failed as failure:
                 self._draft.end_line()
-                if not may_ask_again(failure, self._data, deadline, until - time.monotonic()):
+                if not may_ask_again(failure, self._data, run_deadline, until - time.monotonic()):
                     raise
 
     def _rows(self, timeout_s: float, shows_words: bool) -> Iterator[bytes]:
@@ -117,7 +117,7 @@ class TaskWait:
             request |= {"handle": self._handle, "after": self._draft.cursor}
         for row in _with_ticks(ask(self._data, verb, request, follow=True)):
             piece = json.loads(row) if row else {}
-            if piece and "cursor" in piece:
+            if piece and "cursor" in piece:  # words of the answer, as far as it is written
                 self._draft.add(piece)
             elif piece is not None:
                 yield row
