@@ -40,7 +40,7 @@ CLUSTER_WAIT_S: Final = 300.0
 """How long a node waits for its cluster to have a leader and room for all replicas. On the first
 boot this lasts until the last member has started."""
 
-RESTORE_AGAIN_S: Final = 0.1
+RECREATE_RETRY_S: Final = 0.1
 
 _EVENTS: Final = topics.EVENTS.removesuffix(">")
 
@@ -83,9 +83,9 @@ class EmbeddedBroker(JetStreamBroker):
         losses = LossRecord(server.log.with_name("events.waiting"), lambda: self.store)
         self._delayed = DelayedEvents(super().publish, lambda: not server.space.scarce, losses)
         self._ensured: dict[Mailbox, None] = {}
-        self._restoring: asyncio.Task[None] | None = None
+        self._recreating: asyncio.Task[None] | None = None
         if settings.alone and not settings.folder:
-            server.on_restarted = self._restore_soon
+            server.on_restarted = self._recreate_soon
 
     @property
     def server_pid(self) -> int | None:
@@ -118,7 +118,7 @@ class EmbeddedBroker(JetStreamBroker):
         try:
             return await super().publish(topic, body, message_id=message_id, within_s=within_s)
         except NoMailbox:
-            if self._restoring is None or self._restoring.done():
+            if self._recreating is None or self._recreating.done():
                 raise
             raise Unavailable("the restarted broker's mailboxes are being created") from None
 
@@ -147,8 +147,8 @@ class EmbeddedBroker(JetStreamBroker):
     async def stop(self) -> None:
         """Stop the client first, so that it can requeue its messages, and then the server."""
         try:
-            if self._restoring is not None:
-                self._restoring.cancel()
+            if self._recreating is not None:
+                self._recreating.cancel()
             await self._delayed.stop(PUBLISH_S)
             await super().stop()
             await asyncio.sleep(self.linger_s)
@@ -164,13 +164,13 @@ class EmbeddedBroker(JetStreamBroker):
         if self._server.space.scarce and not topics.is_state_barrier(subject):
             raise LogRefused("the broker's disk is almost full: free space on it")
 
-    def _restore_soon(self) -> None:
+    def _recreate_soon(self) -> None:
         log.error("broker_memory_lost", note="without stream.store_dir, a restart loses messages")
-        if self._restoring is not None:
-            self._restoring.cancel()
-        self._restoring = asyncio.create_task(self._restore())
+        if self._recreating is not None:
+            self._recreating.cancel()
+        self._recreating = asyncio.create_task(self._recreate_mailboxes())
 
-    async def _restore(self) -> None:
+    async def _recreate_mailboxes(self) -> None:
         """Create the streams and mailboxes again on a restarted server that stores in memory."""
         while True:
             try:
@@ -179,7 +179,7 @@ class EmbeddedBroker(JetStreamBroker):
                     if mailbox in self._ensured:
                         await super().ensure(mailbox)
             except Unavailable:
-                await asyncio.sleep(RESTORE_AGAIN_S)
+                await asyncio.sleep(RECREATE_RETRY_S)
             except NotLive:
                 return
             except BrokerRefused as error:

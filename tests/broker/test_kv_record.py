@@ -143,7 +143,7 @@ def test_a_row_that_a_stale_leader_does_not_show_is_not_overwritten(
             fence = await taken(store)
             await store.record(LEDGER, rows("a"), fence)
             await store.record(LEDGER, rows("bc"), fence)
-            monkeypatch.setattr(FencedBatchWrite, "_glance", blind)
+            monkeypatch.setattr(FencedBatchWrite, "_is_written_already", blind)
             for key in "abc":
                 with pytest.raises(Conflict) as conflict:
                     await store.record(LEDGER, rows(key, b"y"), fence)

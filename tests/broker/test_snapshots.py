@@ -198,7 +198,7 @@ async def test_a_mailbox_that_the_servers_snapshot_lacks_keeps_its_mail(tmp_path
         return await call(api, verb, body, *rest, **more)
 
     monkeypatch.setattr(Api, "call", without_consumers)
-    monkeypatch.setattr(restore, "CONSUMER_S", 0)
+    monkeypatch.setattr(restore, "CONSUMER_VISIBLE_S", 0)
     async with running(tmp_path / "old") as broker:
         await broker.ensure(SHARED)
         await broker.publish(SHARED.topic, b"waits", message_id="1")

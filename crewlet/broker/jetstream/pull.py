@@ -147,9 +147,9 @@ class Pull:
         self._wanted = self._most = 0
         self._arrived: list[Delivery] = []
         self._end: asyncio.Future[str] | None = None
-        self._quieting: asyncio.Task[None] | None = None
+        self._unsubscribing: asyncio.Task[None] | None = None
         self._recalled = False
-        self._busy = False
+        self._had_messages = False
         """The last fetch brought messages, so the next pull is written at once. Pulls of idle
         mailboxes share one write at the end of the loop iteration."""
         self._budget = budget or PullBudget()
@@ -159,12 +159,12 @@ class Pull:
         self._refusals = 0
         self._recovery = recovery
         self._expiry_s = expiry_s
-        self._broken = False  # whether deliveries may have been lost on their way here
-        self._leaves = leaves
+        self._may_have_lost = False  # whether deliveries may have been lost on their way here
+        self._accepts_leaves = leaves
         # Whether to use brief pulls. The router's mailbox needs none, as its ack window is short.
-        self._runs_out = replicated and mailbox.topic != topics.INBOUND
-        self._young_until = 0.0  # before this time, unsubscribing may lose a message
-        self._over_there = asyncio.Event()  # set when the server has ended the current pull
+        self._uses_brief_pulls = replicated and mailbox.topic != topics.INBOUND
+        self._unsafe_until = 0.0  # before this time, unsubscribing may lose a message
+        self._ended_at_server = asyncio.Event()  # set when the server has ended the current pull
         self.distant = replicated or leaves  # if so, a barrier does not prove that all arrived
         self.fetching = False
         self.released = False
@@ -197,12 +197,12 @@ class Pull:
             if self._recalled:
                 await self.quiet()
             # After a release, the releasing call requeues the messages.
-            some = [] if self.released else self._some()
-            self._busy = bool(some)
-            if some:
+            batch = [] if self.released else self._take_batch()
+            self._had_messages = bool(batch)
+            if batch:
                 self._backlog = True
                 self._refusals = 0
-            return some
+            return batch
         finally:
             self.fetching = False
 
@@ -211,7 +211,7 @@ class Pull:
         if self.fetching:
             self._recalled = True
             await self.quiet()
-            self._ended("recalled")
+            self._end_wait("recalled")
 
     async def abandon(self) -> None:
         """End the pull and discard what it brought or still brings, without telling the broker."""
@@ -222,25 +222,26 @@ class Pull:
 
     async def mend(self) -> None:
         """If deliveries may have been lost on their way here, have them requeued."""
-        if self._broken and self._connection.connected:
-            await self._grown()
-            self._broken = False
+        if self._may_have_lost and self._connection.connected:
+            await self._wait_until_safe_to_unsubscribe()
+            self._may_have_lost = False
             repaired = await self._recovery.repair(self)
-            self._broken = not repaired or self._broken  # a new loss may have set it meanwhile
+            # A new loss may have set it meanwhile.
+            self._may_have_lost = not repaired or self._may_have_lost
 
     async def quiet(self) -> None:
         """End the pull at the server. Afterwards `leftovers` has all that was sent, unless the
         connection was lost."""
-        if self._quieting is None or self._quieting.done():
-            self._quieting = asyncio.create_task(self._take_subscriber())
+        if self._unsubscribing is None or self._unsubscribing.done():
+            self._unsubscribing = asyncio.create_task(self._unsubscribe())
         # Other callers wait for the same barrier, so a cancellation must not end it.
-        await asyncio.wait({self._quieting})
+        await asyncio.wait({self._unsubscribing})
 
-    def _some(self) -> list[Delivery]:
+    def _take_batch(self) -> list[Delivery]:
         """Take as many arrived messages as were asked for; the next fetch gets the rest."""
-        some = self._arrived[: self._most]
+        batch = self._arrived[: self._most]
         self._arrived = self._arrived[self._most :]
-        return some
+        return batch
 
     def leftovers(self) -> list[Delivery]:
         """Take the messages that no fetch has returned. The caller must settle them."""
@@ -256,36 +257,38 @@ class Pull:
     def went_down(self) -> None:
         """The connection was lost: end the pull with what has arrived."""
         if self._arrived:
-            self._ended("lost")
+            self._end_wait("lost")
 
     def came_up(self, *, repair: bool) -> None:
         """After a reconnect, end the old pull by dropping its subscription. With `repair`, lost
         deliveries are requeued before the next pull."""
-        self._broken = repair
-        if self._subscriber is not None and (self._quieting is None or self._quieting.done()):
+        self._may_have_lost = repair
+        if self._subscriber is not None and (
+            self._unsubscribing is None or self._unsubscribing.done()
+        ):
             self._connection.drop(self._subscriber)
             self._subscriber = None
-        self._ended("up")
+        self._end_wait("up")
 
     def leader_changed(self) -> None:
         """After an election, end the pull, because it may have died with the old leader.
 
-        A young pull may have reached the new leader instead, which is about to send a message.
+        A recent pull may have reached the new leader instead, which is about to send a message.
         Only the owner of a lease can have a lost message requeued, so any other reader keeps the
-        pull until it is no longer young.
+        pull until `_unsafe_until`.
         """
-        young_s = self._young_until - time.monotonic()
-        if self._epoch > 0 or young_s <= 0:
+        unsafe_s = self._unsafe_until - time.monotonic()
+        if self._epoch > 0 or unsafe_s <= 0:
             self.came_up(repair=self._epoch > 0)
         else:
-            asyncio.get_running_loop().call_later(young_s, self._end_if_silent, self._number)
+            asyncio.get_running_loop().call_later(unsafe_s, self._end_if_silent, self._number)
 
     # -- inside ----------------------------------------------------------------------------
 
     def _end_if_silent(self, number: int) -> None:
         """End the pull `number` if it is still the current one and the server has not ended it."""
-        if number == self._number and not self._over_there.is_set():
-            self._ended("")  # as after a timeout, so that a barrier keeps what is on its way
+        if number == self._number and not self._ended_at_server.is_set():
+            self._end_wait("")  # as after a timeout, so that a barrier keeps what is on its way
 
     async def _fill(self, deadline: float) -> None:
         """Pull until a message arrives, the deadline passes or the fetch is recalled."""
@@ -300,11 +303,11 @@ class Pull:
             )
             if self._arrived or self._recalled:
                 return
-            await self._after(reason, left_s)
+            await self._after_empty_pull(reason, left_s)
             if deadline - time.monotonic() < 0.001:
                 return
 
-    async def _after(self, reason: str, left_s: float) -> None:
+    async def _after_empty_pull(self, reason: str, left_s: float) -> None:
         """Handle an empty pull. After an expiry or a reconnect the next pull follows at once, after
         a refusal it follows a pause. Raises NoMailbox if the durable is gone."""
         if reason in _HARMLESS:
@@ -357,18 +360,18 @@ class Pull:
             budget.leave(self._admit)
 
     def _admit(self) -> None:
-        self._ended("admitted")
+        self._end_wait("admitted")
 
     async def _pull(self, left_s: float) -> str:
         """Send one pull and wait for its end; returns the reason."""
-        if self._quieting is not None and not self._quieting.done():
+        if self._unsubscribing is not None and not self._unsubscribing.done():
             await self.quiet()
         if self._subscriber is None:
             self._inbox = self._connection.new_inbox()
             self._subscriber = self._connection.add_subscriber(f"{self._inbox}.*", self._deliver)
         self._number += 1
         self._wanted = self._most
-        brief = self._runs_out and self._budget.pulls <= MAX_BRIEF_PULLS
+        brief = self._uses_brief_pulls and self._budget.pulls <= MAX_BRIEF_PULLS
         least_s, most_s = BRIEF_EXPIRY_S if brief else self._expiry_s
         # Mailboxes that were attached together would keep expiring together, so the first pull that
         # waits gets any expiry from 0 on. In a crowded budget, that is the second pull.
@@ -378,15 +381,15 @@ class Pull:
         self._connection.send(
             self._subject, self._request(expiry_s), f"{self._inbox}.{self._number}"
         )
-        if self._busy:
-            self._busy = False
+        if self._had_messages:
+            self._had_messages = False
             self._connection.flush()
-        self._young_until = 0.0
-        if self._leaves or brief:
-            self._young_until = time.monotonic() + (
+        self._unsafe_until = 0.0
+        if self._accepts_leaves or brief:
+            self._unsafe_until = time.monotonic() + (
                 expiry_s + 2 * LATE_MESSAGE_S if brief else YOUNG_S
             )
-            self._over_there.clear()
+            self._ended_at_server.clear()
         reason = await self._wait(expiry_s + GRACE_S)
         if reason in ("", "lost"):
             await self.quiet()
@@ -412,20 +415,20 @@ class Pull:
         """
         loop = asyncio.get_running_loop()
         self._end = loop.create_future()
-        timer = loop.call_later(timeout_s, self._ended, "")  # cheaper than asyncio.timeout
+        timer = loop.call_later(timeout_s, self._end_wait, "")  # cheaper than asyncio.timeout
         try:
             return await self._end
         finally:
             timer.cancel()
             self._end = None
 
-    def _ended(self, reason: str) -> None:
+    def _end_wait(self, reason: str) -> None:
         if self._end is not None and not self._end.done():
             self._end.set_result(reason)
 
-    async def _take_subscriber(self) -> None:
+    async def _unsubscribe(self) -> None:
         """Unsubscribe from the pulls' inbox, wait for the barrier, and note a possible loss."""
-        await self._grown()
+        await self._wait_until_safe_to_unsubscribe()
         subscriber = self._subscriber
         self._subscriber = None
         if subscriber is None:
@@ -438,27 +441,27 @@ class Pull:
         # A server that did not answer the barrier may have sent more. With replicas it may have
         # counted a delivery that was never sent (measured), and behind a leaf one may still be on
         # its way.
-        self._broken |= self._connection.connected and (self.distant or not complete)
+        self._may_have_lost |= self._connection.connected and (self.distant or not complete)
 
-    async def _grown(self) -> None:
+    async def _wait_until_safe_to_unsubscribe(self) -> None:
         """Wait until the last pull is safe to unsubscribe from: it has ended, or had time to."""
-        left_s = self._young_until - time.monotonic()
+        left_s = self._unsafe_until - time.monotonic()
         # Without leaves, an abandoned or disconnected pull has nothing to gain from waiting.
-        needless = not self._leaves and (self.abandoned or not self._connection.connected)
-        if left_s > 0 and not needless and not self._over_there.is_set():
+        needless = not self._accepts_leaves and (self.abandoned or not self._connection.connected)
+        if left_s > 0 and not needless and not self._ended_at_server.is_set():
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._over_there.wait(), left_s)
+                await asyncio.wait_for(self._ended_at_server.wait(), left_s)
 
     def _deliver(self, message: NatsMessage) -> None:
         """Inside the read loop: a message of the pull, or the status that ends it."""
         if receipts.is_receipt(message.reply):
-            if self.abandoned and self._leaves:
+            if self.abandoned and self._accepts_leaves:
                 self._turn_away(message)
                 return
             self._arrived.append(_delivery(self._mailbox, message))
             if len(self._arrived) >= self._wanted:
-                self._over_there.set()
-                self._ended("full")
+                self._ended_at_server.set()
+                self._end_wait("full")
         elif message.subject.endswith(f".{self._number}"):
             self._on_final_status(message)
 
@@ -471,7 +474,7 @@ class Pull:
 
     def _on_final_status(self, message: NatsMessage) -> None:
         """Handle the final status: end the pull once all its messages have arrived."""
-        if self._over_there.is_set() and (self._end is None or self._end.done()):
+        if self._ended_at_server.is_set() and (self._end is None or self._end.done()):
             return
         number = self._number
         reason = _reason(message)
@@ -489,8 +492,8 @@ class Pull:
     def _note_ended_by_server(self, number: int, reason: str) -> None:
         """Note that the server has ended the pull `number`, unless a later pull has begun."""
         if number == self._number:
-            self._over_there.set()
-            self._ended(reason)
+            self._ended_at_server.set()
+            self._end_wait(reason)
 
 
 def _rounded_up(expiry_s: float) -> float:

@@ -55,14 +55,14 @@ class _WatchConsumer:
         self.subscriber: Subscriber | None = None
         self.seen = 0
         """The number of the last delivery. Deliveries count from 1."""
-        self.present: int | None = None
+        self.initial_count: int | None = None
         """Number of deliveries that make up the initial values; None until it is known."""
-        self.held: list[Entry] | None = []
+        self.initial: list[Entry] | None = []
         """The initial values, collected so that they are passed on together. None after that."""
 
 
 class JetStreamWatch:
-    """Calls the listener `listener` with each value and each change of the keys under `prefix`.
+    """Calls `listener` with each value and each change of the keys under `prefix`.
 
     Implements crewlet.broker.coordination.store.Watch.
     """
@@ -78,12 +78,12 @@ class JetStreamWatch:
         self._open = True
         self._stream_created_at = ""  # when the bucket's stream was created
         self._reported = ReportedRevisions()
-        self._pass: _WatchConsumer | None = None
-        self._left: list[_WatchConsumer] = []  # replaced consumers that are not deleted yet
+        self._current: _WatchConsumer | None = None
+        self._replaced: list[_WatchConsumer] = []  # replaced consumers that are not deleted yet
         self._task: asyncio.Task[None] | None = None
-        self._trouble = ""  # the last error in creating a consumer
+        self._last_error = ""  # the last error in creating a consumer
         self._caught_up = asyncio.Event()
-        self._last_s = 0.0  # the loop's time of the last delivery or heartbeat
+        self._heard_at = 0.0  # the loop's time of the last delivery or heartbeat
         self._timer: asyncio.TimerHandle | None = None
 
     async def begin(self) -> None:
@@ -101,7 +101,7 @@ class JetStreamWatch:
             await self.close()
             raise StoreUnavailable(
                 f"{self._bucket.name} could not be watched within {BEGIN_TIMEOUT_S:.0f} s: "
-                f"{self._trouble or 'not everything was heard'}"
+                f"{self._last_error or 'not everything was heard'}"
             ) from None
         except BaseException:
             await self.close()
@@ -112,7 +112,7 @@ class JetStreamWatch:
         if not self._open:
             return
         self._open = False
-        self._leave()
+        self._drop_consumer()
         with contextlib.suppress(ValueError):
             self._connection.on_up.remove(self._replace_consumer)
         if self._timer is not None:
@@ -123,7 +123,7 @@ class JetStreamWatch:
                 ApiError, NotLive, StoreUnavailable, Unavailable, TimeoutError
             ):
                 async with asyncio.timeout(CLOSE_TIMEOUT_S):
-                    await self._clear()
+                    await self._delete_replaced()
 
     # -- consumers -------------------------------------------------------------------------
 
@@ -131,29 +131,29 @@ class JetStreamWatch:
         """Replace the consumer, which may have missed something."""
         if not self._open:
             return
-        if self._pass is not None:
-            self._api.on_gap(self._pass.stream)
-        self._leave()
+        if self._current is not None:
+            self._api.on_gap(self._current.stream)
+        self._drop_consumer()
         if self._task is None or self._task.done():
             self._task = asyncio.create_task(self._establish())
 
-    def _leave(self) -> None:
+    def _drop_consumer(self) -> None:
         """Stop listening to the current consumer, and list it for deletion."""
-        if self._pass is not None:
-            self._left.append(self._pass)
-            self._pass = None
-        for one in self._left:
-            if one.subscriber is not None:
-                self._connection.drop(one.subscriber)
+        if self._current is not None:
+            self._replaced.append(self._current)
+            self._current = None
+        for consumer in self._replaced:
+            if consumer.subscriber is not None:
+                self._connection.drop(consumer.subscriber)
 
     async def _establish(self) -> None:
         """Create a consumer, and retry until there is one or the watch is closed."""
-        while self._open and self._pass is None and self._live():
+        while self._open and self._current is None and self._live():
             try:
-                await self._make()
-                await self._clear()
+                await self._create_consumer()
+                await self._delete_replaced()
             except (ApiError, NotLive, StoreUnavailable, Unavailable) as error:
-                self._trouble = str(error)
+                self._last_error = str(error)
                 log.log(
                     level_of(error),
                     "store_watch_failed",
@@ -162,48 +162,50 @@ class JetStreamWatch:
                 )
                 await asyncio.sleep(random.uniform(*RETRY_S))  # noqa: S311
 
-    async def _make(self) -> None:
+    async def _create_consumer(self) -> None:
         """Create one consumer, and note how many initial values it will deliver."""
         stream, created_at = await self._log_of(self._bucket)
         if created_at != self._stream_created_at:
             self._stream_created_at = created_at
-            self._all_gone()
-        one = self._pass = _WatchConsumer(stream)
+            self._report_all_deleted()
+        consumer = self._current = _WatchConsumer(stream)
         inbox = self._connection.new_inbox()
-        one.subscriber = self._connection.add_subscriber(
-            inbox, lambda message: self._deliver(one, message)
+        consumer.subscriber = self._connection.add_subscriber(
+            inbox, lambda message: self._deliver(consumer, message)
         )
-        self._last_s = asyncio.get_running_loop().time()
+        self._heard_at = asyncio.get_running_loop().time()
         pattern = names.keys_beginning(self._bucket, self._prefix)
         request = {
             "stream_name": stream,
             "action": "create",
-            "config": _consumer(one.name, pattern, inbox),
+            "config": _consumer_config(consumer.name, pattern, inbox),
         }
         try:
-            info = await self._api.call(f"CONSUMER.CREATE.{stream}.{one.name}.{pattern}", request)
+            info = await self._api.call(
+                f"CONSUMER.CREATE.{stream}.{consumer.name}.{pattern}", request
+            )
         except BaseException:
-            if self._pass is one:
-                self._leave()
+            if self._current is consumer:
+                self._drop_consumer()
             raise
-        one.present = info["delivered"]["consumer_seq"] + info["num_pending"]
-        self._check_caught_up(one)
+        consumer.initial_count = info["delivered"]["consumer_seq"] + info["num_pending"]
+        self._check_caught_up(consumer)
 
-    async def _clear(self) -> None:
+    async def _delete_replaced(self) -> None:
         """Delete the replaced consumers. The server expires those that are left."""
-        while self._left:
-            one = self._left[-1]
+        while self._replaced:
+            consumer = self._replaced[-1]
             with contextlib.suppress(ApiError, Unavailable):  # it is gone with its server
                 await self._api.call(
-                    f"CONSUMER.DELETE.{one.stream}.{one.name}", wait_s=CLOSE_TIMEOUT_S
+                    f"CONSUMER.DELETE.{consumer.stream}.{consumer.name}", wait_s=CLOSE_TIMEOUT_S
                 )
-            self._left.remove(one)
+            self._replaced.remove(consumer)
 
     def _check_heartbeats(self) -> None:
         """Replace the consumer if its heartbeats have stopped."""
         loop = asyncio.get_running_loop()
-        left_s = self._last_s + SILENCE_S - loop.time()
-        if self._pass is not None and left_s <= 0:
+        left_s = self._heard_at + SILENCE_S - loop.time()
+        if self._current is not None and left_s <= 0:
             if not self._live():
                 return
             log.info("store_watch_silent", bucket=self._bucket.name)  # as when its server restarts
@@ -220,80 +222,80 @@ class JetStreamWatch:
 
     # -- what is heard ---------------------------------------------------------------------
 
-    def _deliver(self, one: _WatchConsumer, message: NatsMessage) -> None:
-        """Handle a message of the consumer `one`. A gap in the numbers replaces the consumer."""
-        if self._pass is not one:
+    def _deliver(self, consumer: _WatchConsumer, message: NatsMessage) -> None:
+        """Handle a message of a consumer. A gap in the numbers replaces the consumer."""
+        if self._current is not consumer:
             return
-        self._last_s = asyncio.get_running_loop().time()
+        self._heard_at = asyncio.get_running_loop().time()
         receipt = receipts.read(message.reply) if receipts.is_receipt(message.reply) else None
         if receipt is None:
-            self._heartbeat(one, message)
-        elif receipt.turn != one.seen + 1:  # `turn` is the delivery's number
+            self._heartbeat(consumer, message)
+        elif receipt.turn != consumer.seen + 1:  # `turn` is the delivery's number
             log.info("store_watch_gap", bucket=self._bucket.name)
             self._replace_consumer()
         else:
-            one.seen = receipt.turn
-            self._api.on_delivery(one.stream, receipt.sequence, message.reply)
-            self._on_delivery(one, message, receipt.sequence)
-            self._check_caught_up(one)
+            consumer.seen = receipt.turn
+            self._api.on_delivery(consumer.stream, receipt.sequence, message.reply)
+            self._on_delivery(consumer, message, receipt.sequence)
+            self._check_caught_up(consumer)
 
-    def _heartbeat(self, one: _WatchConsumer, message: NatsMessage) -> None:
+    def _heartbeat(self, consumer: _WatchConsumer, message: NatsMessage) -> None:
         """A heartbeat comes when there is nothing to deliver, with the last delivery's number."""
         last = message.headers.get("Nats-Last-Consumer", "0")
-        if status(message) != HEARTBEAT or last != str(one.seen):
+        if status(message) != HEARTBEAT or last != str(consumer.seen):
             log.info("store_watch_gap", bucket=self._bucket.name)
             self._replace_consumer()
-        elif one.present is not None:
-            self._tell_all(one)
+        elif consumer.initial_count is not None:
+            self._report_initial(consumer)
 
-    def _check_caught_up(self, one: _WatchConsumer) -> None:
-        if one.present is not None and one.seen >= one.present:
-            self._tell_all(one)
+    def _check_caught_up(self, consumer: _WatchConsumer) -> None:
+        if consumer.initial_count is not None and consumer.seen >= consumer.initial_count:
+            self._report_initial(consumer)
 
-    def _tell_all(self, one: _WatchConsumer) -> None:
+    def _report_initial(self, consumer: _WatchConsumer) -> None:
         """Pass on the initial values that were held back, and let `begin` return."""
-        held = one.held
-        one.held = None
-        for entry in held or ():
-            self._notify_listener(entry)
+        initial = consumer.initial
+        consumer.initial = None
+        for entry in initial or ():
+            self._report_if_new(entry)
         self._caught_up.set()
 
-    def _all_gone(self) -> None:
+    def _report_all_deleted(self) -> None:
         """The stream was deleted and created again: report every known key as deleted."""
         reported = self._reported.revisions
         self._reported = ReportedRevisions()
         for key, revision in reported.items():
-            self._say(Entry(key, b"", revision, gone=True))
+            self._call_listener(Entry(key, b"", revision, gone=True))
 
-    def _on_delivery(self, one: _WatchConsumer, message: NatsMessage, revision: int) -> None:
+    def _on_delivery(self, consumer: _WatchConsumer, message: NatsMessage, revision: int) -> None:
         """Turn a delivery into an entry. Hold it back while the initial values are incomplete."""
         key = message.subject[self._head :]
         if not key.startswith(self._prefix):
             return
         gone = names.is_marker(message.headers)
         entry = Entry(key, b"" if gone else message.data, revision, gone)
-        if one.held is None:
-            self._notify_listener(entry)
+        if consumer.initial is None:
+            self._report_if_new(entry)
         else:
-            one.held.append(entry)
+            consumer.initial.append(entry)
 
-    def _notify_listener(self, entry: Entry) -> None:
+    def _report_if_new(self, entry: Entry) -> None:
         """Pass an entry to the listener, unless it would tell the listener nothing new."""
         if not self._open or self._reported.is_outdated(entry):
             return  # closed by its listener, or an old value from a replica that lags
         if entry.gone and entry.key not in self._reported.revisions:
             return  # the listener never knew this key
         self._reported.add(entry)
-        self._say(entry)
+        self._call_listener(entry)
 
-    def _say(self, entry: Entry) -> None:
+    def _call_listener(self, entry: Entry) -> None:
         try:
             self._listener(entry)
         except Exception:
             log.exception("store_watch_listener_failed", key=entry.key)
 
 
-def _consumer(name: str, pattern: str, inbox: str) -> dict[str, Any]:
+def _consumer_config(name: str, pattern: str, inbox: str) -> dict[str, Any]:
     return {
         "name": name,
         "deliver_subject": inbox,

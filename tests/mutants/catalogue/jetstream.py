@@ -132,7 +132,7 @@ def pull_ends_without_a_barrier(patch: Patches) -> None:
         if subscriber is not None:
             pull._connection.drop(subscriber)
 
-    patch.set(Pull, "_take_subscriber", at_once)
+    patch.set(Pull, "_unsubscribe", at_once)
 
 
 @TIER.fault(real("the_broker_bounds_deliveries_above_the_budget"), lines=(43,))

@@ -51,7 +51,7 @@ MARKER: Final = "CREWLET_RESTORE"
 LOCK_SUBJECT: Final = "crewlet.RESTORE.marker"
 QUESTION: Final = "crewlet.RESTORE.running"
 ASK_TIMEOUT_S: Final = 1.0
-CONSUMER_S: Final = 3.0
+CONSUMER_VISIBLE_S: Final = 3.0
 POLL_S: Final = 0.05
 LOG_EVERY_S: Final = 5.0
 WAIT_S: Final = 20.0
@@ -68,7 +68,7 @@ log = structlog.get_logger(__name__)
 class Restore:
     """One node's part in a restore, at its start.
 
-    `folder` is where `crewlet restore` leaves the streams. If it has no plan file, this node
+    `folder` is where `crewlet restore` leaves the streams. If it has no manifest, this node
     restores nothing.
     """
 
@@ -76,7 +76,7 @@ class Restore:
         self._api = api
         self._topology = topology
         self._folder = folder
-        self._plan: RestoreManifest | None = None
+        self._manifest: RestoreManifest | None = None
         self._answering: list[Subscriber] = []
         self._address = f"{QUESTION}.{secrets.token_hex(8)}"
         self._logged_at = time.monotonic()
@@ -87,7 +87,7 @@ class Restore:
         Call this as soon as the client is connected.
         """
         if self._folder is not None and (self._folder / MANIFEST_FILE).exists():
-            self._plan = msgspec.json.decode(
+            self._manifest = msgspec.json.decode(
                 (self._folder / MANIFEST_FILE).read_bytes(), type=RestoreManifest
             )
             subjects = (QUESTION, self._address)
@@ -103,19 +103,19 @@ class Restore:
 
         Raises BrokerRefused and Unavailable. After either, it can be called again.
         """
-        if self._plan is None or self._folder is None:
+        if self._manifest is None or self._folder is None:
             return
-        if await self._begin(self._plan):
-            await self._restore_all(self._plan, self._folder)
+        if await self._begin(self._manifest):
+            await self._restore_all(self._manifest, self._folder)
         (self._folder / MANIFEST_FILE).unlink()
         await asyncio.to_thread(shutil.rmtree, self._folder)
         for subscriber in self._answering:
             self._api.connection.drop(subscriber)
-        self._plan = None
+        self._manifest = None
 
     async def wait_for_another(self) -> None:
         """Return when no other node restores."""
-        while self._plan is None and await self._is_running():
+        while self._manifest is None and await self._is_running():
             self._log_progress("broker_waits_for_restore", note="keep the restored node running")
             await asyncio.sleep(ASK_TIMEOUT_S)
 
@@ -130,7 +130,7 @@ class Restore:
             return True
         return False
 
-    async def _begin(self, plan: RestoreManifest) -> bool:
+    async def _begin(self, manifest: RestoreManifest) -> bool:
         """Lock the restore, waiting while another node has it. Return whether to restore.
 
         False means that another node has done it, or that the broker already has this backup's
@@ -143,7 +143,7 @@ class Restore:
             filled = await self._streams_with_messages()
             if (marker := await self._info(MARKER)) is None:
                 restored = waited and await self._info(names.AGENT)
-                if restored or not await self._is_empty(plan, filled):
+                if restored or not await self._needs_restore(manifest, filled):
                     return False
                 await self._topology.ensure(self._topology.unlimited(MARKER, LOCK_SUBJECT))
             elif await self._take_lock(marker["state"]["last_seq"]):
@@ -165,7 +165,7 @@ class Restore:
         filled = (one["config"]["name"] for one in found if one["state"]["messages"])
         return sorted(name for name in filled if name.startswith(OURS))
 
-    async def _is_empty(self, plan: RestoreManifest, filled: list[str]) -> bool:
+    async def _needs_restore(self, manifest: RestoreManifest, filled: list[str]) -> bool:
         """Return True for an empty broker, and False for one that continues the backup's history.
 
         Raises BrokerRefused if it has any other data.
@@ -174,7 +174,7 @@ class Restore:
             if not filled:
                 return True
             what = f"data in {', '.join(filled)}"
-        elif timestamp(seats["created"]) > plan.created and not await self._has_logs(plan):
+        elif timestamp(seats["created"]) > manifest.created and not await self._has_logs(manifest):
             what = "streams that were made after the backup"
         else:
             log.warning("restore_kept_the_broker", note="it is newer than the backup")
@@ -214,25 +214,25 @@ class Restore:
             return not isinstance(error, NoResponders)
         return True
 
-    async def _has_logs(self, plan: RestoreManifest) -> bool:
+    async def _has_logs(self, manifest: RestoreManifest) -> bool:
         """Whether the broker has one of the backup's state logs, known by its identity."""
         configs = [one["config"] async for one in self._api.pages("STREAM.LIST", "streams")]
-        return any(one.get("metadata", {}).get(IDENTITY_KEY) in plan.logs for one in configs)
+        return any(one.get("metadata", {}).get(IDENTITY_KEY) in manifest.logs for one in configs)
 
-    async def _restore_all(self, plan: RestoreManifest, folder: Path) -> None:
+    async def _restore_all(self, manifest: RestoreManifest, folder: Path) -> None:
         # The seats' stream comes last. So a node that finds it, and no marker, knows that all are
         # there.
-        for copy in sorted(plan.streams, key=lambda one: one.stream == names.AGENT):
-            await self._insist(copy.stream, file_of(folder, copy.stream), copy.bytes)
+        for copy in sorted(manifest.streams, key=lambda one: one.stream == names.AGENT):
+            await self._restore_with_retries(copy.stream, file_of(folder, copy.stream), copy.bytes)
         await self._api.call(f"STREAM.DELETE.{MARKER}")
         log.warning(
             "broker_restored",
-            backup=plan.created.isoformat(timespec="seconds"),
-            streams=len(plan.streams),
+            backup=manifest.created.isoformat(timespec="seconds"),
+            streams=len(manifest.streams),
             note="tokens that were revoked and people who were disabled since are valid again",
         )
 
-    async def _insist(self, stream: str, path: Path, size: int) -> None:
+    async def _restore_with_retries(self, stream: str, path: Path, size: int) -> None:
         """Restore one stream, with up to TRIES attempts.
 
         A new cluster may change the stream's leader meanwhile, which aborts its restore.
@@ -251,7 +251,12 @@ class Restore:
                 return
 
     async def _restore(self, stream: str, path: Path, size: int) -> None:
-        """Restore one stream from its file: the snapshot, its consumers, then later messages."""
+        """Restore one stream from its file: the snapshot, its consumers, then later messages.
+
+        The file has a `Head`, the server's snapshot in `Chunk`s, and then a `Late` frame for each
+        message that was stored while the snapshot was made. A `Reached` frame has no message, only
+        a sequence number that the stream must reach.
+        """
         with path.open("rb") as file:
             head = snapshot_file.read(file)
             assert isinstance(head, Head)
@@ -259,7 +264,7 @@ class Restore:
             config = head.config | {key: own_config[key] for key in ("num_replicas", "storage")}
             if head.by_message:
                 await self._publish_all(config, file, size)
-                return await self._forget(stream, head)
+                return await self._purge_left_out(stream, head)
             # With `interest` retention a stream drops messages that no consumer needs. So it gets
             # that only once its consumers are back.
             of_interest = config["retention"] == "interest"
@@ -285,11 +290,11 @@ class Restore:
                 # each message its old number.
                 if stream == OWNERSHIP:
                     # A `Late` message takes its sequence itself, so the filling stops before it.
-                    await self._advance(last, frame.sequence - isinstance(frame, Late))
+                    await self._fill_gap(last, frame.sequence - isinstance(frame, Late))
                 if isinstance(frame, Late):
                     await self._api.ask(frame.subject, frame.body, headers=self._headers(frame))
                 last, frame = frame.sequence, snapshot_file.read(file)
-        return await self._forget(stream, head)
+        return await self._purge_left_out(stream, head)
 
     async def _publish_all(self, config: dict[str, Any], file: IO[bytes], size: int) -> None:
         """Create the stream, and publish the file's messages in their order.
@@ -316,12 +321,12 @@ class Restore:
         A lease needs the time of its first write. If the backup lacks that, it gets the time of its
         copy.
         """
-        assert self._plan is not None
+        assert self._manifest is not None
         if not names.is_lease(late.subject):
             return dict(late.headers)
-        return {names.WRITTEN_AT: _leases_copied_at(self._plan).isoformat()} | late.headers
+        return {names.WRITTEN_AT: _leases_copied_at(self._manifest).isoformat()} | late.headers
 
-    async def _forget(self, stream: str, head: Head) -> None:
+    async def _purge_left_out(self, stream: str, head: Head) -> None:
         """Purge the subjects that the backup has, but that a restore must leave out."""
         for subject in head.forget:
             await self._api.call(f"STREAM.PURGE.{stream}", {"filter": subject})
@@ -331,7 +336,7 @@ class Restore:
 
         A cluster shows such a consumer only after a moment, so this first looks for it for a while.
         """
-        deadline = time.monotonic() + CONSUMER_S
+        deadline = time.monotonic() + CONSUMER_VISIBLE_S
         while time.monotonic() < deadline:
             with contextlib.suppress(ApiError, Unavailable):
                 await self._api.call(f"CONSUMER.INFO.{stream}.{name}", wait_s=ASK_TIMEOUT_S)
@@ -365,7 +370,7 @@ class Restore:
         if answer := (await self._api.connection.request(inbox, piece, wait_s=WAIT_S)).data:
             decoded(answer)  # only to raise ApiError for a refusal
 
-    async def _advance(self, last: int, through: int) -> None:
+    async def _fill_gap(self, last: int, through: int) -> None:
         """Publish short-lived filler messages until the stream's last sequence is `through`."""
         while last < through:
             last = (await self._api.ask(PROBE, b"", headers={TTL: "60"}))["seq"]
@@ -385,10 +390,10 @@ class Restore:
             log.warning(event, **fields)
 
 
-def _leases_copied_at(plan: RestoreManifest) -> datetime:
+def _leases_copied_at(manifest: RestoreManifest) -> datetime:
     """Return when the leases were copied, which may be minutes before the backup's own time."""
-    ends = {copy.stream: copy.at for copy in plan.streams}
-    return plan.created - (max(ends.values()) - ends[OWNERSHIP])
+    ends = {copy.stream: copy.at for copy in manifest.streams}
+    return manifest.created - (max(ends.values()) - ends[OWNERSHIP])
 
 
 def _messages(file: IO[bytes]) -> Iterator[Late | Reached]:

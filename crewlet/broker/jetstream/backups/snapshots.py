@@ -63,7 +63,7 @@ def _subjects(tables: Sequence[StoreTable[Any]], stream: str, backup: str) -> tu
     return tuple(names.keys_beginning(one.bucket, one.stored_key()) for one in chosen)
 
 
-def restore_order(stream: str) -> tuple[int, int, str]:
+def _copy_order(stream: str) -> tuple[int, int, str]:
     """Return the sort key that gives the order in which streams are copied.
 
     `_FIRST` comes first, then the state logs, then the rest. So a blob that a log refers to, and
@@ -76,7 +76,7 @@ def restore_order(stream: str) -> tuple[int, int, str]:
 
 async def our_streams(api: Api) -> list[str]:
     stream_names = [name async for name in api.pages("STREAM.NAMES", "streams")]
-    return sorted((name for name in stream_names if name.startswith(OURS)), key=restore_order)
+    return sorted((name for name in stream_names if name.startswith(OURS)), key=_copy_order)
 
 
 async def snapshot(
@@ -161,7 +161,7 @@ async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> i
         one for one in consumers if names.is_durable(one) or one.startswith(names.SOURCE_PREFIX)
     )
     configs = {name: await _config_of(api, stream, name) for name in durables}
-    with _inbox(api) as (inbox, heard):
+    with _inbox(api) as (inbox, deliveries):
         request = {
             "deliver_subject": inbox,
             "no_consumers": not durables,
@@ -173,7 +173,7 @@ async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> i
         state = answer["state"]
         await _write(path, [Head(config, state, forget, configs)])
         index = 0
-        while (message := await _next(heard, stream)).data:
+        while (message := await _next(deliveries, stream)).data:
             index += 1
             if message.reply and not message.reply.endswith(f".{index}"):
                 raise Unavailable(f"a piece of the snapshot of {stream} was lost")
@@ -226,9 +226,9 @@ async def _copy_late(
     unanswered = 0
     for _ in range(LATE_BATCHES):
         late: list[Late] = []
-        with _inbox(api) as (inbox, heard):
+        with _inbox(api) as (inbox, deliveries):
             api.connection.send(subject, msgspec.json.encode(request), inbox)
-            while len(late) < LATE_BATCH and not status(message := await _next(heard, stream)):
+            while len(late) < LATE_BATCH and not status(message := await _next(deliveries, stream)):
                 delivered += 1
                 late.append(_late_frame(message, delivered))
         await _write(path, [one for one in late if not one.subject.startswith(omitted)])

@@ -1,4 +1,10 @@
-"""Reads the stream of events in the order in which they were stored, alone or in packs."""
+"""Reads the stream of events in the order in which they were stored, alone or in packs.
+
+A pack is one message with several events (`writer.py`). To erase some of them, the others are
+stored again as a remainder, and the pack is deleted. The remainder is at the end of the stream, but
+its subject names the pack's sequence. A reader returns its events there, so that they keep their
+order and their positions.
+"""
 
 import asyncio
 import heapq
@@ -40,14 +46,16 @@ class EventReader:
             found = await self._history.last(names.EVENTS, pattern, most)
             return [event for one in found for event in events_in(one, one.sequence, pattern)]
         most = min(most, MAX_MESSAGES_PER_REPLY)
-        enough_alone = await self._history.start_of_last(names.EVENTS, pattern, most)
+        start_for_unpacked = await self._history.start_of_last(names.EVENTS, pattern, most)
         count = most // USUAL_PACK + 1
         while True:
-            start = max(enough_alone, await self._history.start_of_last(names.EVENTS, packs, count))
+            start = max(
+                start_for_unpacked, await self._history.start_of_last(names.EVENTS, packs, count)
+            )
             newest: deque[RetainedEvent] = deque(maxlen=most)
             async for page in self.since(pattern, start):
                 newest += page
-            if len(newest) == most or start == enough_alone:
+            if len(newest) == most or start == start_for_unpacked:
                 return list(newest)
             count *= 4
 
@@ -62,20 +70,22 @@ class EventReader:
             return
         last = await self._history.end(names.EVENTS, topics.ALL) or 0
         remainders = _Remainders(self._history, at)
-        done = 0
-        while done < last:
+        read_through = 0
+        while read_through < last:
             pages = [await self._first_page(one, at) for one in (pattern, packs)]
-            done = min([last, *(page[-1].sequence for page in pages if page)])
+            read_through = min([last, *(page[-1].sequence for page in pages if page)])
             # A remainder is stored before its pack is erased. So if the pages lack a pack, this
             # finds its remainder.
             await remainders.catch_up()
-            messages: dict[int, StreamMessage | None] = dict.fromkeys(remainders.take_through(done))
+            messages: dict[int, StreamMessage | None] = dict.fromkeys(
+                remainders.take_through(read_through)
+            )
             messages |= {
-                one.sequence: one for page in pages for one in page if one.sequence <= done
+                one.sequence: one for page in pages for one in page if one.sequence <= read_through
             }
             async for events in self._event_pages(messages, pattern):
                 yield events
-            at = done + 1
+            at = read_through + 1
 
     async def at(self, positions: Sequence[int]) -> dict[int, bytes]:
         """Return the bodies of the events at these positions, without those that are gone."""

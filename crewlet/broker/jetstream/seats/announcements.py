@@ -180,9 +180,8 @@ class Announcements:
         request = {"stream_name": names.AGENT, "action": "create", "config": config}
         verb = f"CONSUMER.CREATE.{names.AGENT}.{consumer.name}"
         accepted = (await self._api.call(verb, request, wait_s))["config"]
-        consumer.batch = min(
-            PULL_SIZE, accepted.get("max_batch") or PULL_SIZE
-        )  # the server's limit
+        # The server may have a lower limit for one pull.
+        consumer.batch = min(PULL_SIZE, accepted.get("max_batch") or PULL_SIZE)
         consumer.subscriber = self._connection.add_subscriber(
             self._connection.new_inbox(), lambda message: self._deliver(consumer, message)
         )

@@ -5,7 +5,11 @@ settled (in a header). An earlier owner that still runs must not overwrite it. S
 writes a fence with the epoch of its lease, and the server accepts a write of the row only while
 that fence is the latest.
 
-Turns that begin while a write is under way share the next one (`shared_rows.py`).
+Each turn begins with a write. To save writes, turns that begin while one is under way share the
+next: it goes to the client's shared row, which has a part for each such mailbox (`shared_rows.py`).
+A mailbox's record is therefore in its own row or in a part, and the newer one counts. The server
+cannot fence a shared row. So a part counts only while the fence names the client that wrote it, and
+a new owner moves the part to the own row before it replaces the fence.
 """
 
 import asyncio
@@ -97,9 +101,9 @@ class AttemptRows:
         self._writer = new_token()
         self._numbers = itertools.count(1)
         self._parts: dict[str, Row] = {}  # of this client's shared row, by topic, oldest first
-        self._due: dict[Mailbox, Row] = {}  # the rows for the next write of `share`
+        self._queued: dict[Mailbox, Row] = {}  # the rows for the next write of `share`
         self._waiters: list[asyncio.Future[None]] = []  # the turns that wait for that write
-        self._overdue: asyncio.TimerHandle | None = None
+        self._share_timer: asyncio.TimerHandle | None = None
         self._under_way: asyncio.Future[NatsMessage] | None = None  # the reply to the last one
 
     async def claim(self, mailbox: Mailbox, epoch: int) -> None:
@@ -123,38 +127,38 @@ class AttemptRows:
 
     async def save(self, mailbox: Mailbox, record: OwnerRecord, stored_by: datetime) -> None:
         """Return once the row is stored, or the mailbox is found to have a later owner."""
-        self._unconfirmed[mailbox] = self._encoded(mailbox, record, stored_by)
+        self._unconfirmed[mailbox] = self._next_row(mailbox, record, stored_by)
         await _until_decided(partial(self._write, mailbox))
 
     def send(self, mailbox: Mailbox, record: OwnerRecord, stored_by: datetime) -> None:
         """Write without waiting. A refused write is repeated in the background."""
-        self._send(mailbox, self._encoded(mailbox, record, stored_by))
+        self._send(mailbox, self._next_row(mailbox, record, stored_by))
         self._connection.flush()
 
     async def share(self, mailbox: Mailbox, record: OwnerRecord, stored_by: datetime) -> None:
         """Like `send`, but while an earlier write is under way, wait and join the next one."""
-        self._due[mailbox] = self._encoded(mailbox, record, stored_by)
+        self._queued[mailbox] = self._next_row(mailbox, record, stored_by)
         if self._under_way is None:
-            self._send_due()
+            self._send_queued()
             return
         loop = asyncio.get_running_loop()
-        if self._overdue is None:
-            self._overdue = loop.call_later(SHARE_S, self._send_due)
+        if self._share_timer is None:
+            self._share_timer = loop.call_later(SHARE_S, self._send_queued)
         self._waiters.append(waiter := loop.create_future())
         await waiter
 
     async def delete(self, mailbox: Mailbox) -> None:
         """Delete the mailbox's row. Its fence stays, because the seat keeps its owner."""
-        self._due.pop(mailbox, None)
+        self._queued.pop(mailbox, None)
         self._parts.pop(mailbox.topic, None)
         await self._api.call(f"STREAM.PURGE.{names.ATTEMPTS}", {"filter": _row_of(mailbox)})
 
     async def delete_unused(self) -> None:
         await shared_rows.delete_unused(self._api)
 
-    def _encoded(self, mailbox: Mailbox, record: OwnerRecord, stored_by: datetime) -> Row:
+    def _next_row(self, mailbox: Mailbox, record: OwnerRecord, stored_by: datetime) -> Row:
         """Return the mailbox's newest row, which replaces one that is not sent yet."""
-        self._due.pop(mailbox, None)
+        self._queued.pop(mailbox, None)
         settled = msgspec.json.encode(SettledRanges(record.settled, stored_by)).decode()
         return Row(record.epoch, next(self._numbers), msgspec.json.encode(list(record)), settled)
 
@@ -208,13 +212,15 @@ class AttemptRows:
 
     # -- the shared row -----------------------------------------------------------------
 
-    def _send_due(self) -> None:
-        """Send the rows that are due, and let their turns begin."""
-        due, self._due = self._due, {}
-        shared = {box: row for box, row in due.items() if len(due) > 1 and self._add_part(box, row)}
+    def _send_queued(self) -> None:
+        """Send the queued rows, and let their turns begin."""
+        queued, self._queued = self._queued, {}
+        shared = {
+            box: row for box, row in queued.items() if len(queued) > 1 and self._add_part(box, row)
+        }
         self._under_way = None
-        for mailbox in due.keys() - shared.keys():
-            self._under_way = self._send(mailbox, due[mailbox])
+        for mailbox in queued.keys() - shared.keys():
+            self._under_way = self._send(mailbox, queued[mailbox])
         if shared:
             self._under_way = self._send_shared(shared)
         if self._under_way is not None:
@@ -222,9 +228,9 @@ class AttemptRows:
         self._connection.flush()  # now, in case a turn that follows crashes the process
         if shared:
             reached("after_attempts_shared")
-        if self._overdue is not None:
-            self._overdue.cancel()
-            self._overdue = None
+        if self._share_timer is not None:
+            self._share_timer.cancel()
+            self._share_timer = None
         waiters, self._waiters = self._waiters, []
         for waiter in waiters:
             if not waiter.done():
@@ -234,7 +240,7 @@ class AttemptRows:
         if reply is self._under_way:
             self._under_way = None
             if self._waiters:
-                self._send_due()
+                self._send_queued()
 
     def _add_part(self, mailbox: Mailbox, row: Row) -> bool:
         """Make the row a part of the shared one. Return False if it must go to its own."""
@@ -244,7 +250,7 @@ class AttemptRows:
         if not self._parts.pop(mailbox.topic, None) and len(self._parts) >= shared_rows.MAX_PARTS:
             topic, oldest = next(iter(self._parts.items()))
             if row.number > oldest.number + IDLE_RECORDS and (idle := mailbox_of(topic)):
-                self._send_unless_newer(idle, oldest)  # the answer frees its place
+                self._send_unless_newer(idle, oldest)  # once stored, it leaves `_parts`
             return False
         self._parts[mailbox.topic] = row
         return True
@@ -256,7 +262,7 @@ class AttemptRows:
                     self._send_unless_newer(mailbox, row)
 
         subject = shared_rows.subject_of(self._writer)
-        return self._start(subject, msgspec.msgpack.encode(self._parts), {}, on_reply)
+        return self._start_write(subject, msgspec.msgpack.encode(self._parts), {}, on_reply)
 
     def _send_unless_newer(self, mailbox: Mailbox, part: Row) -> None:
         """Send a part to the mailbox's own row, unless a newer row is there or on its way."""
@@ -270,11 +276,11 @@ class AttemptRows:
         if (headers := self._conditional_headers(mailbox, row)) is None:
             return None
         on_reply = partial(self._on_reply, mailbox, row)
-        if reply := self._start(_row_of(mailbox), row.attempts, headers, on_reply):
+        if reply := self._start_write(_row_of(mailbox), row.attempts, headers, on_reply):
             self._unconfirmed[mailbox] = row
         return reply
 
-    def _start(
+    def _start_write(
         self,
         subject: str,
         body: bytes,

@@ -95,9 +95,9 @@ class SeatStream:
         self._missing = self._rewound = False
         self._latest: dict[str, int] = {}  # by topic: no known message is above this position
         self._previous: dict[str, int] = {}  # the highest known position below the latest
-        self._noted = 0  # each message up to here was announced, or is this client's own
-        self._owned: set[str] = set()  # topics on which the seat's own mailbox exists
-        self._copied: dict[str, set[str]] = {}  # digests of the other groups' mailboxes, by topic
+        self._known_through = 0  # each message up to here was announced, or is this client's own
+        self._seat_topics: set[str] = set()  # topics on which the seat's own mailbox exists
+        self._other_groups: dict[str, set[str]] = {}  # digests of their mailboxes, by topic
         self._deletions = 0  # counts mailbox deletions, to notice one during a request
 
     async def start(self) -> None:
@@ -120,7 +120,7 @@ class SeatStream:
         made again, or its only server lost writes that were not synced."""
         # A publish or a read may overtake the answer below.
         known = max(self._latest.values(), default=0)
-        newest = self._newest()
+        newest = self._highest_seen()
         try:
             info = await self._api.call(f"STREAM.INFO.{names.AGENT}", wait_s=wait_s)
         except ApiError as error:
@@ -138,8 +138,8 @@ class SeatStream:
     async def _lost_writes(self, known: int, newest: tuple[int, datetime], last: int) -> bool:
         """Whether a position that this client knows is gone, or names a newer message now.
 
-        `known` is the highest position in the index, `newest` the result of `_newest`, and `last`
-        the position at which the server says that the stream ends.
+        `known` is the highest position in the index, `newest` the result of `_highest_seen`, and
+        `last` the position at which the server says that the stream ends.
         """
         position, at = newest
         if last < max(position, known):
@@ -148,7 +148,7 @@ class SeatStream:
         next_in_time = await self._first_since(">", at)
         return next_in_time is not None and next_in_time <= position
 
-    def _newest(self) -> tuple[int, datetime]:
+    def _highest_seen(self) -> tuple[int, datetime]:
         """The highest position that this client has seen, and a time when it was stored."""
         if self.announcements.cursor > self._seen[0] and self.announcements.receipt:
             return self.announcements.cursor, receipts.stored_at(self.announcements.receipt)
@@ -169,10 +169,10 @@ class SeatStream:
         self.announcements.cursor = last
         self.announcements.receipt = ""
         self._latest = {}
-        self._owned = set()
-        self._copied = {}
+        self._seat_topics = set()
+        self._other_groups = {}
         self._previous = {}
-        self._noted = 0
+        self._known_through = 0
         for subject in counts:
             if subject.startswith(topics.EXISTS_PREFIX):
                 self._index(*marked(subject, topics.EXISTS_PREFIX), exists=True)
@@ -182,7 +182,7 @@ class SeatStream:
         self.on_reset()
 
     def _on_announced(self, subject: str) -> None:
-        if subject in self._owned:
+        if subject in self._seat_topics:
             self.on_stored(subject, self.announcements.cursor)
         elif subject.startswith(topics.EXISTS_PREFIX):
             self._index(*marked(subject, topics.EXISTS_PREFIX), exists=True)
@@ -206,11 +206,11 @@ class SeatStream:
         """Offer this client's own message to its mailbox, if every earlier position is known.
         Call `on_stored` first."""
         position = message.position
-        noted = max(self._noted, self.announcements.cursor)
-        follows_a_gap = position > noted + 1
+        known_through = max(self._known_through, self.announcements.cursor)
+        follows_a_gap = position > known_through + 1
         if follows_a_gap or not self.announcements.live or self._missing:
             return
-        self._noted = max(noted, position)
+        self._known_through = max(known_through, position)
         if self._latest.get(topic) == position and topic in self._previous:
             self.leased.on_published(topic, message, self._previous[topic])
 
@@ -218,25 +218,29 @@ class SeatStream:
         """Note whether the topic's mailbox with this `digest` exists."""
         seat_mailbox = mailbox_of(topic)
         self._deletions += not exists
-        if (
-            seat_mailbox is None or topics.digest(seat_mailbox) != digest
-        ):  # the mailbox of another group
-            digests = self._copied.pop(topic, set())
+        if seat_mailbox is None or topics.digest(seat_mailbox) != digest:  # of another group
+            digests = self._other_groups.pop(topic, set())
             if digests := digests | {digest} if exists else digests - {digest}:
-                self._copied[topic] = digests
+                self._other_groups[topic] = digests
         elif exists:
-            self._owned.add(topic)
+            self._seat_topics.add(topic)
         else:
-            self._owned.discard(topic)
+            self._seat_topics.discard(topic)
             self.leased.on_deleted(topic)
 
     def covers(self, topic: str) -> bool:
         """Whether the index knows of a mailbox of any group on the topic."""
-        return self.announcements.live and (topic in self._owned or topic in self._copied)
+        return self.announcements.live and (
+            topic in self._seat_topics or topic in self._other_groups
+        )
 
     def is_only(self, topic: str) -> bool:
         """Whether the index knows of the seat's own mailbox on the topic, and of no other."""
-        return self.announcements.live and topic in self._owned and topic not in self._copied
+        return (
+            self.announcements.live
+            and topic in self._seat_topics
+            and topic not in self._other_groups
+        )
 
     async def digests(self, topic: str) -> set[str]:
         """Digests of the topic's mailboxes, as the leader has them."""
@@ -266,7 +270,7 @@ class SeatStream:
 
     async def mark(self, mailbox: Mailbox) -> bool:
         """Write the mailbox's marker; False if it was there. Stored messages are kept."""
-        if mailbox.topic in self._owned and await self.has_marker(mailbox):
+        if mailbox.topic in self._seat_topics and await self.has_marker(mailbox):
             return False
         with self._indexing(mailbox):
             for _ in range(MARKER_TRIES):
@@ -286,8 +290,8 @@ class SeatStream:
         """Delete the mailbox's marker and announce that; False if there was none."""
         existed = await self._purge(topics.exists_marker(mailbox)) > 0
         digest = topics.digest(mailbox)
-        indexed = is_seat_mailbox(mailbox) and mailbox.topic in self._owned
-        if existed or indexed or digest in self._copied.get(mailbox.topic, ()):
+        indexed = is_seat_mailbox(mailbox) and mailbox.topic in self._seat_topics
+        if existed or indexed or digest in self._other_groups.get(mailbox.topic, ()):
             await self._api.ask(topics.deleted_marker(mailbox), b"")
         self._index(mailbox.topic, digest, exists=False)
         return existed
@@ -319,7 +323,7 @@ class SeatStream:
 
     async def exists(self, mailbox: Mailbox) -> bool:
         self._connection.check_live()
-        indexed = self.announcements.live and mailbox.topic in self._owned
+        indexed = self.announcements.live and mailbox.topic in self._seat_topics
         return indexed or await self.has_marker(mailbox)
 
     async def state(self, mailbox: Mailbox) -> LogState:
@@ -383,7 +387,7 @@ class SeatStream:
     def _stored_by(self) -> datetime:
         """The stream's time up to which this client's positions are known to be right."""
         if self.is_checked():
-            _, self._checked_until = self._newest()
+            _, self._checked_until = self._highest_seen()
         return self._checked_until
 
     async def _still_valid(self, mailbox: Mailbox, settled: SettledRanges) -> list[Range]:
@@ -395,7 +399,7 @@ class SeatStream:
         if not settled.ranges:
             return []
         self._check_index()
-        end, _ = self._newest()
+        end, _ = self._highest_seen()
         if (newer := await self._first_since(mailbox.topic, settled.stored_by)) is not None:
             end = newer - 1
         return [(first, min(last, end)) for first, last in settled.ranges]
@@ -423,9 +427,8 @@ class SeatStream:
         for digest in await self._copies_of(topic, highest):
             await self._copies.wait_until_copied(digest, highest)
         self._check_index()
-        await self.checked(
-            CALL_TIMEOUT_S
-        )  # on a restored broker, the positions may name other messages
+        # On a restored broker, the positions may name other messages.
+        await self.checked(CALL_TIMEOUT_S)
         self._check_index()
         if removal.through:
             await self._purge(topic, removal.through)
@@ -449,7 +452,7 @@ class SeatStream:
         `position`, the index has all such mailboxes. Before that, the leader is asked.
         """
         if self.announcements.cursor >= position:
-            return set(self._copied.get(topic, ()))
+            return set(self._other_groups.get(topic, ()))
         seat_mailbox = mailbox_of(topic)
         return await self.digests(topic) - (
             {topics.digest(seat_mailbox)} if seat_mailbox else set()

@@ -158,7 +158,7 @@ def addressed(subject: str, domain: str) -> str:
 
 log = structlog.get_logger(__name__)
 
-Hear = Callable[[], None]
+Callback = Callable[[], None]
 
 REDIAL_S: Final = 60.0
 
@@ -190,14 +190,14 @@ class NatsConnection:
         self._pending_requests = PendingRequests(self.forget)
         self._linked = True  # False while a leaf's server is cut off from its cluster
         self._inbox = f"_INBOX.{secrets.token_hex(12)}"
-        self._gone: asyncio.Future[None] | None = None
+        self._lost: asyncio.Future[None] | None = None
         self._redialing: asyncio.Task[None] | None = None
-        self._next = False  # whether a write is scheduled for the loop's next iteration
-        self._soon: asyncio.TimerHandle | None = None  # the delayed write of `send_soon`
+        self._is_write_scheduled = False  # for the loop's next iteration
+        self._delayed_write: asyncio.TimerHandle | None = None  # that of `send_soon`
         self.silences = Silences(lambda: has_elections and self.connected)
         self.reconnects = 0
-        self.on_up: list[Hear] = []
-        self.on_down: list[Hear] = []
+        self.on_up: list[Callback] = []
+        self.on_down: list[Callback] = []
 
     @property
     def connected(self) -> bool:
@@ -238,8 +238,8 @@ class NatsConnection:
         if client is not None:
             await hang_up(client)
         self._subscribers.clear()
-        if self._gone is not None and not self._gone.done():
-            self._gone.set_result(None)
+        if self._lost is not None and not self._lost.done():
+            self._lost.set_result(None)
 
     def check_live(self) -> None:
         """NotLive before `open` and after `close`."""
@@ -286,9 +286,9 @@ class NatsConnection:
         client = self._current()
         data = b"".join([command.pub_cmd(subject, "", body) for subject, body in messages])
         queue(client, data)
-        if self._soon is None and not self._next:
+        if self._delayed_write is None and not self._is_write_scheduled:
             loop = asyncio.get_running_loop()
-            self._soon = loop.call_later(ACK_DELAY_S, self.flush)
+            self._delayed_write = loop.call_later(ACK_DELAY_S, self.flush)
 
     def forget(self, data: bytes) -> None:
         """Withdraw a message that still waits for a reconnect."""
@@ -371,17 +371,17 @@ class NatsConnection:
         pong: asyncio.Future[bool] = loop.create_future()
         client._pongs.append(pong)
         client._transport.write(_PING)
-        over: asyncio.Future[None] = loop.create_future()  # a pong that is cancelled kills nats-py
-        pong.add_done_callback(lambda _: _end(over))
+        ended: asyncio.Future[None] = loop.create_future()  # a pong that is cancelled kills nats-py
+        pong.add_done_callback(lambda _: _end_barrier(ended))
         self.lost()  # installs the callback that ends all barriers if the connection is lost
-        self._barriers.add(over)
+        self._barriers.add(ended)
         try:
             async with asyncio.timeout(wait_s):
-                await over
+                await ended
         except TimeoutError:
             pass
         finally:
-            self._barriers.discard(over)
+            self._barriers.discard(ended)
         return pong.done()
 
     def denied(self, subjects: Iterable[str]) -> list[str]:
@@ -391,18 +391,18 @@ class NatsConnection:
 
     def lost(self) -> asyncio.Future[None]:
         """A future that is done when the current connection is lost or closed."""
-        if self._gone is None or self._gone.done():
-            self._gone = asyncio.get_running_loop().create_future()
-            self._gone.add_done_callback(self._end_barriers)
-        return self._gone
+        if self._lost is None or self._lost.done():
+            self._lost = asyncio.get_running_loop().create_future()
+            self._lost.add_done_callback(self._end_barriers)
+        return self._lost
 
     def _end_barriers(self, _: asyncio.Future[None]) -> None:
         """End all barriers when the connection is lost.
 
         They share this callback, because removing one of thousands from a future takes linear time.
         """
-        for over in self._barriers:
-            _end(over)
+        for ended in self._barriers:
+            _end_barrier(ended)
 
     # -- subscriptions ---------------------------------------------------------------------
 
@@ -416,7 +416,7 @@ class NatsConnection:
         return subscriber
 
     async def confirm(self, wait_s: float) -> bool:
-        """`barrier` for a new route. Raises BrokerRefused if the server refuses a subscription."""
+        """`barrier` after new subscriptions. Raises BrokerRefused if the server refuses one."""
         client = self._current()
         before = client.refused_subscriptions
         confirmed = await self.barrier(wait_s)
@@ -468,20 +468,20 @@ class NatsConnection:
 
     def _push(self, client: Client, data: bytes) -> None:
         queue(client, data)
-        if not self._next:
-            self._next = True
+        if not self._is_write_scheduled:
+            self._is_write_scheduled = True
             asyncio.get_running_loop().call_soon(self._write_next)
 
     def _write_next(self) -> None:
         """Runs in the loop's next iteration, so that one write carries all that was queued."""
-        self._next = False
+        self._is_write_scheduled = False
         self.flush()
 
     def flush(self) -> None:
         """Write the buffer now, as far as the socket takes it without blocking."""
-        if self._soon is not None:
-            self._soon.cancel()
-            self._soon = None
+        if self._delayed_write is not None:
+            self._delayed_write.cancel()
+            self._delayed_write = None
         if self._client is not None:
             write_or_wait(self._client)
 
@@ -514,12 +514,12 @@ class NatsConnection:
     # -- connection events ---------------------------------------------------------------
 
     def _hooks(self) -> Hooks:
-        return Hooks(self._heard_down, self._heard_up, self._on_closed)
+        return Hooks(self._on_disconnected, self._on_reconnected, self._on_closed)
 
-    async def _heard_down(self) -> None:
+    async def _on_disconnected(self) -> None:
         self._went_down()
 
-    async def _heard_up(self) -> None:
+    async def _on_reconnected(self) -> None:
         if self._linked:
             self._came_up()
 
@@ -534,8 +534,8 @@ class NatsConnection:
             self._came_up()
 
     def _went_down(self) -> None:
-        if self._gone is not None and not self._gone.done():
-            self._gone.set_result(None)
+        if self._lost is not None and not self._lost.done():
+            self._lost.set_result(None)
         if not self._live or self._client is None:
             return
         log.warning("broker_disconnected")
@@ -566,10 +566,10 @@ class NatsConnection:
                 log.warning("broker_redial_failed", error=str(error))
                 await asyncio.sleep(random.uniform(1, 2))  # noqa: S311
             else:
-                await self._heard_up()
+                await self._on_reconnected()
                 return
 
-    def _tell(self, listeners: list[Hear]) -> None:
+    def _tell(self, listeners: list[Callback]) -> None:
         for listener in list(listeners):
             try:
                 listener()
@@ -577,6 +577,6 @@ class NatsConnection:
                 log.exception("broker_listener_failed")
 
 
-def _end(over: asyncio.Future[None]) -> None:
-    if not over.done():
-        over.set_result(None)
+def _end_barrier(ended: asyncio.Future[None]) -> None:
+    if not ended.done():
+        ended.set_result(None)

@@ -11,7 +11,7 @@ import math
 import time
 from collections.abc import Awaitable, Mapping, Sequence
 from itertools import takewhile
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
@@ -88,6 +88,7 @@ class GroupCommit:
         began = time.monotonic()
         reply = await self._connection.request(subject, body, wait_s=wait_s, headers=headers)
         took_s = time.monotonic() - began
+        # Only a write has headers. One that is refused or a duplicate has needed no sync.
         if not headers:
             self._read_s = min(self._read_s, took_s)
         elif took_s < self._write_s and b'"error"' not in reply.data:
@@ -108,11 +109,9 @@ class GroupCommit:
                 taken = small if len(small) >= MIN_BATCH_WRITES else queue[:MIN_BATCH_WRITES]
                 del queue[: len(taken)]
                 group = [one for one in taken if not one.answer.done()]
-                if (
-                    len(small) < MIN_BATCH_WRITES
-                    or len(group) < MIN_BATCH_WRITES
-                    or await self._is_refused(group)
-                ):
+                is_worth_a_batch = min(len(small), len(group)) >= MIN_BATCH_WRITES
+                # One failed condition refuses a whole batch. Alone, each write gets its own answer.
+                if not is_worth_a_batch or await self._write_batch(group) == "refused":
                     await asyncio.gather(*map(self._write_alone, group))
         finally:
             del self._queues[stream]
@@ -129,8 +128,8 @@ class GroupCommit:
             if not write.answer.done():
                 write.answer.set_result(reply)
 
-    async def _is_refused(self, group: Sequence[_Write]) -> bool:
-        """Write a batch and answer its callers. Return True if nothing was stored."""
+    async def _write_batch(self, group: Sequence[_Write]) -> Literal["answered", "refused"]:
+        """Write a batch and answer its callers, unless it is refused and nothing was stored."""
         wait_s = max(one.deadline for one in group) - time.monotonic()
         try:
             with staged(self._connection, [one.message for one in group]) as last:
@@ -142,15 +141,15 @@ class GroupCommit:
             stored = msgspec.json.decode(reply.data)
             if refusal := stored.get("error"):
                 if refusal.get("err_code") in NOTHING_STORED:
-                    return True
+                    return "refused"
                 raise Unavailable(f"the broker failed a batch: {refusal.get('description')}")
         except Exception as error:  # as for a single write, the result is not known
             _fail(group, error)
-            return False
+            return "answered"
         for sequence, one in enumerate(group, stored["seq"] - len(group) + 1):
             if not one.answer.done():
                 one.answer.set_result(NatsMessage("", "", b'{"seq":%d}' % sequence))
-        return False
+        return "answered"
 
 
 def _fits_a_batch(write: _Write) -> bool:
