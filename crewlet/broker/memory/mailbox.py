@@ -1,8 +1,12 @@
 """One mailbox of the in-memory broker: its messages, their order and the waiting fetches.
 
-A shared mailbox has JetStream's measured order (ADR 4): the
-redelivery queue, first in first out, precedes new messages. The owner of a leased mailbox keeps the
-order itself and only reads and removes messages here.
+A shared mailbox has JetStream's measured order (ADR 4): the redelivery queue, first in first out,
+precedes new messages. The owner of a leased mailbox keeps the order itself and only reads and
+removes messages here.
+
+One quirk of JetStream is imitated, because it changes that order. The server still knows a fetch
+that its client has ended. It tries the next redelivery on that fetch, fails, and moves the message
+to the end of the queue.
 """
 
 import asyncio
@@ -46,7 +50,7 @@ class MailboxMessage(Struct, frozen=True):
     at: datetime
 
 
-def _never() -> bool:
+def _does_not_repeat() -> bool:
     return False
 
 
@@ -62,7 +66,7 @@ class UnsettledMessage:
     """`due` as the broker stored it. A requeue does not change it."""
     queued: bool = False
     timer: asyncio.TimerHandle | None = None
-    remembered: Callable[[], bool] = _never
+    is_requeue_repeated: Callable[[], bool] = _does_not_repeat
     """Whether the client that requeued it would repeat the requeue after a broker restart."""
 
     @property
@@ -108,11 +112,11 @@ class MemoryMailbox:
         self._again: deque[int] = deque()  # the redelivery queue, as positions
         self._held: dict[int, UnsettledMessage] = {}  # delivered and not settled, by position
         self._waiters: deque[Waiter] = deque()
-        self._forsaken = False  # whether JetStream would still know a fetch that has ended
+        self._has_ended_fetch = False  # one that JetStream would still know
 
     @property
     def state(self) -> MailboxState:
-        out = sum(not held.stuck for held in self._held.values())
+        out = sum(not unsettled.stuck for unsettled in self._held.values())
         tried = len(self._tried_positions())
         return MailboxState(self.mailbox, waiting=len(self._fresh) - tried, in_flight=out + tried)
 
@@ -154,9 +158,9 @@ class MemoryMailbox:
     def take(self, most: int) -> list[Delivery]:
         """Deliver up to `most` messages."""
         taken: list[Delivery] = []
-        while self.served and len(taken) < most and (held := self._next()) is not None:
-            taken.append(self._hand_out(held))
-        self._forsaken = self._forsaken and not taken
+        while self.served and len(taken) < most and (unsettled := self._next()) is not None:
+            taken.append(self._hand_out(unsettled))
+        self._has_ended_fetch = self._has_ended_fetch and not taken
         return taken
 
     def line_up(self, waiter: Waiter) -> None:
@@ -172,11 +176,11 @@ class MemoryMailbox:
         delivery attempt or the next request for the mailbox's state."""
         if waiter in self._waiters:
             self._waiters.remove(waiter)
-            self._forsaken = True
+            self._has_ended_fetch = True
 
     def looked_at(self) -> None:
         """Note a request for the mailbox's state, at which JetStream drops ended fetches."""
-        self._forsaken = False
+        self._has_ended_fetch = False
 
     def serve(self) -> None:
         """Give the available messages to the waiting fetches."""
@@ -192,17 +196,17 @@ class MemoryMailbox:
 
     def _attempt_on_ended_fetch(self) -> None:
         """Move a redelivery that was attempted on an ended fetch to the end of its queue."""
-        if self._forsaken and self.served and (self._again or self._fresh):
-            self._forsaken = False
+        if self._has_ended_fetch and self.served and (self._again or self._fresh):
+            self._has_ended_fetch = False
             self._again.rotate(-1)
 
     def settle(self, position: int) -> bool:
         """Delete a delivered message, whichever client has it now."""
-        held = self._held.pop(position, None)
-        if held is None:
+        unsettled = self._held.pop(position, None)
+        if unsettled is None:
             return False
-        held.disarm()
-        if held.queued:
+        unsettled.disarm()
+        if unsettled.queued:
             self._again.remove(position)
         return True
 
@@ -212,13 +216,13 @@ class MemoryMailbox:
         if delay_s <= 0:
             self.hand_back(position)
             return
-        held = self._held.get(position)
-        if held is None or held.stuck:
+        unsettled = self._held.get(position)
+        if unsettled is None or unsettled.stuck:
             return
-        if held.queued:
+        if unsettled.queued:
             self._again.remove(position)
-            held.queued = False
-        self._arm(held, max(delay_s, SHORTEST_DELAY_S))
+            unsettled.queued = False
+        self._arm(unsettled, max(delay_s, SHORTEST_DELAY_S))
 
     def hand_back(self, position: int) -> None:
         """Append a message to the redelivery queue, which precedes new messages."""
@@ -227,14 +231,14 @@ class MemoryMailbox:
 
     def remember(self, position: int, alive: Callable[[], bool]) -> None:
         """Note that a client repeats this requeue after a broker restart while it is `alive`."""
-        if held := self._held.get(position):
-            held.remembered = alive
+        if unsettled := self._held.get(position):
+            unsettled.is_requeue_repeated = alive
 
     @property
     def outstanding(self) -> list[int]:
         """Positions that are in flight, waiting for a retry or requeued, oldest first."""
         self.looked_at()
-        return sorted(position for position, held in self._held.items() if not held.stuck)
+        return sorted(position for position, unsettled in self._held.items() if not unsettled.stuck)
 
     def reclaim(self, spared: Container[int] = ()) -> int:
         """Requeue the outstanding messages by position and return their number. A message that is
@@ -253,14 +257,14 @@ class MemoryMailbox:
         """
         lost = sorted(self._again)
         self._again = deque()
-        self._forsaken = False
+        self._has_ended_fetch = False
         for position in lost:
-            held = self._held[position]
-            if held.remembered():
+            unsettled = self._held[position]
+            if unsettled.is_requeue_repeated():
                 self._again.append(position)
                 continue
-            held.queued = False
-            self._arm_at(held, held.until)
+            unsettled.queued = False
+            self._arm_at(unsettled, unsettled.until)
         self._expire()
 
     @property
@@ -271,9 +275,9 @@ class MemoryMailbox:
     def stuck(self) -> list[Delivery]:
         """Messages at the delivery limit, oldest first. Empty while any message is in flight."""
         self.looked_at()
-        if not all(held.stuck for held in self._held.values()):
+        if not all(unsettled.stuck for unsettled in self._held.values()):
             return []
-        return [self._delivery(held) for _, held in sorted(self._held.items())]
+        return [self._delivery(unsettled) for _, unsettled in sorted(self._held.items())]
 
     def peek(self, most: int, after: int = 0) -> list[Waiting]:
         """The oldest unsettled messages. Delivers nothing."""
@@ -291,8 +295,8 @@ class MemoryMailbox:
     def close(self) -> None:
         """Delete all messages and wake the waiting fetches."""
         self.deleted = True
-        for held in self._held.values():
-            held.disarm()
+        for unsettled in self._held.values():
+            unsettled.disarm()
         for waiter in self._waiters:
             waiter.wake()
         self._fresh.clear()
@@ -303,58 +307,58 @@ class MemoryMailbox:
     def _next(self) -> UnsettledMessage | None:
         """Take the next message to deliver: a requeued one, or else a new one."""
         while self._again:
-            held = self._held[self._again.popleft()]
-            held.queued = False
-            if held.count < MAX_DELIVER:
-                return held
+            unsettled = self._held[self._again.popleft()]
+            unsettled.queued = False
+            if unsettled.count < MAX_DELIVER:
+                return unsettled
             # At the limit it stays until it is settled or the mailbox is deleted.
         if not self._fresh:
             return None
         mail = self._fresh.popleft()
-        held = self._held[mail.position] = UnsettledMessage(mail)
-        return held
+        unsettled = self._held[mail.position] = UnsettledMessage(mail)
+        return unsettled
 
-    def _hand_out(self, held: UnsettledMessage) -> Delivery:
-        held.count += 1
+    def _hand_out(self, unsettled: UnsettledMessage) -> Delivery:
+        unsettled.count += 1
         inbound = self.mailbox.topic == topics.INBOUND
-        self._arm(held, ROUTER_ACK_WINDOW_S if inbound else self._ack_window_s or ACK_WINDOW_S)
-        return self._delivery(held)
+        self._arm(unsettled, ROUTER_ACK_WINDOW_S if inbound else self._ack_window_s or ACK_WINDOW_S)
+        return self._delivery(unsettled)
 
-    def _delivery(self, held: UnsettledMessage) -> Delivery:
+    def _delivery(self, unsettled: UnsettledMessage) -> Delivery:
         return Delivery(
             mailbox=self.mailbox,
-            body=held.mail.body,
-            count=held.count,
-            position=held.mail.position,
-            receipt=f"{held.mail.position}:{held.count}",
-            message_id=held.mail.message_id,
+            body=unsettled.mail.body,
+            count=unsettled.count,
+            position=unsettled.mail.position,
+            receipt=f"{unsettled.mail.position}:{unsettled.count}",
+            message_id=unsettled.mail.message_id,
         )
 
     def _requeue(self, position: int) -> bool:
-        held = self._held.get(position)
-        if held is None or held.queued or held.stuck:
+        unsettled = self._held.get(position)
+        if unsettled is None or unsettled.queued or unsettled.stuck:
             return False
-        held.disarm()
-        held.queued = True
+        unsettled.disarm()
+        unsettled.queued = True
         self._again.append(position)
         return True
 
-    def _arm(self, held: UnsettledMessage, after_s: float) -> None:
+    def _arm(self, unsettled: UnsettledMessage, after_s: float) -> None:
         """Have the message redelivered after `after_s`, unless a verdict comes first."""
-        self._arm_at(held, asyncio.get_running_loop().time() + after_s)
+        self._arm_at(unsettled, asyncio.get_running_loop().time() + after_s)
 
-    def _arm_at(self, held: UnsettledMessage, due: float) -> None:
-        held.disarm()
-        held.due = held.until = due
-        held.timer = asyncio.get_running_loop().call_at(due, self._expire)
+    def _arm_at(self, unsettled: UnsettledMessage, due: float) -> None:
+        unsettled.disarm()
+        unsettled.due = unsettled.until = due
+        unsettled.timer = asyncio.get_running_loop().call_at(due, self._expire)
 
     def _expire(self) -> None:
         """Queue all due messages, oldest first: timers of one instant fire in any order."""
         now = asyncio.get_running_loop().time() + _TICK_S
         due = sorted(
-            (held.due, position)
-            for position, held in self._held.items()
-            if held.due is not None and held.due <= now
+            (unsettled.due, position)
+            for position, unsettled in self._held.items()
+            if unsettled.due is not None and unsettled.due <= now
         )
         for _, position in due:
             self._requeue(position)

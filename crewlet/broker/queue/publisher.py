@@ -1,4 +1,13 @@
-"""Publishes events durably, calls listeners and subscribes to broadcasts."""
+"""Publishes events durably, calls listeners and subscribes to broadcasts.
+
+A publish that gets no answer is repeated under the same message id, so the broker stores it once.
+Around it, four kinds of callback run:
+
+- preparers before the publish;
+- recorders, such as the node's event store, only if this node has stored the event first;
+- listeners after each success, also of a duplicate;
+- those of `on_unconfirmed` if it is unknown what the broker stored. They can look it up there.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
@@ -57,7 +66,7 @@ class Publisher:
         self._listeners: list[Listener] = []
         self._preparers: list[Preparer] = []
         self._recorders: list[Recorder] = []
-        self._unconfirmed: list[Listener] = []
+        self._unconfirmed_listeners: list[Listener] = []
         self._in_doubt: dict[str, None] = {}
         self._background: dict[asyncio.Task[object], None] = {}
 
@@ -88,7 +97,7 @@ class Publisher:
 
     def on_unconfirmed(self, listener: Listener) -> None:
         """Call the listener for a publish of which this node cannot tell what the broker stored."""
-        self._unconfirmed.append(listener)
+        self._unconfirmed_listeners.append(listener)
 
     async def publish(
         self,
@@ -115,24 +124,33 @@ class Publisher:
         try:
             receipt = await self._until_known(topic, body, message_id or event.id, within_s)
         except PublishUnknown, asyncio.CancelledError:
-            _call_all(self._unconfirmed, topic, stamped)
+            _call_all(self._unconfirmed_listeners, topic, stamped)
             raise
         # A duplicate may be this node's own earlier try, which was stored but not confirmed.
         first = not receipt.duplicate or (message_id or event.id) in self._in_doubt
         self._in_doubt.pop(message_id or event.id, None)
-        if first and receipt.duplicate and not attached and self._refills(topic, event):
-            _call_all(self._unconfirmed, topic, stamped)
-        elif first and not event.node:
+        if (
+            first
+            and receipt.duplicate
+            and not attached
+            and self._may_be_another_event(topic, event)
+        ):
+            _call_all(self._unconfirmed_listeners, topic, stamped)
+        elif first and not event.node:  # with a node's stamp it is a relay, and already recorded
             self._tell_recorders(stamped, body, attached)
         self._notify_listeners(topic, stamped)
         return Published(stamped, receipt)
 
-    def _refills(self, topic: str, event: Event) -> bool:
+    def _may_be_another_event(self, topic: str, event: Event) -> bool:
         """Whether a duplicate should be recorded from the broker's copy, and not from `event`.
 
         An id that is derived, not random, may belong to another event that was stored first.
         """
-        return bool(self._unconfirmed) and is_derived(event.id) and matches(topics.EVENTS, topic)
+        return (
+            bool(self._unconfirmed_listeners)
+            and is_derived(event.id)
+            and matches(topics.EVENTS, topic)
+        )
 
     async def is_only_mailbox(self, mailbox: Mailbox) -> bool:
         """Whether no other group reads the mailbox's topic, so that `broadcast` may replace a
@@ -173,9 +191,9 @@ class Publisher:
                 )
             except Unavailable as error:
                 unknown = error
-                self._doubt(message_id)
+                self._note_in_doubt(message_id)
             except asyncio.CancelledError:
-                self._doubt(message_id)
+                self._note_in_doubt(message_id)
                 raise
             except NotLive:
                 if unknown is None:
@@ -187,7 +205,7 @@ class Publisher:
             if left_s <= 0:
                 raise PublishUnknown(message_id, topic, within_s) from unknown
 
-    def _doubt(self, message_id: str) -> None:
+    def _note_in_doubt(self, message_id: str) -> None:
         self._in_doubt[message_id] = None
         if len(self._in_doubt) > MAX_IN_DOUBT:
             del self._in_doubt[next(iter(self._in_doubt))]

@@ -104,13 +104,13 @@ class EmbeddedServer:
         self._child: asyncio.subprocess.Process | None = None
         self._lifeline: int | None = None  # macOS: the child ends when this pipe closes
         self._port = -1
-        self._listened = 0  # the pid of the last child that got as far as listening
+        self._listening_pid = 0  # of the last child that got as far as listening
         self._up = False
         self._stopped = False
         self._booting: asyncio.Task[None] | None = None
-        self._watching: asyncio.Task[None] | None = None
-        self._stores = sync is not None and leaf is None
-        self._check = StoreCheck(folder, is_member=member is not None and bool(member.routed))
+        self._supervising: asyncio.Task[None] | None = None
+        self._has_store = sync is not None and leaf is None
+        self._store_check = StoreCheck(folder, is_member=member is not None and bool(member.routed))
         self._space = Space(0, 0)
         self._measured_at = -math.inf
         self._failures = 0
@@ -153,7 +153,7 @@ class EmbeddedServer:
     @property
     def space(self) -> Space:
         """The space on the store's disk now. A server without a store never lacks any."""
-        self._space = space_of(self._folder) if self._stores else Space(0, 0)
+        self._space = space_of(self._folder) if self._has_store else Space(0, 0)
         self._measured_at = time.monotonic()
         return self._space
 
@@ -185,13 +185,13 @@ class EmbeddedServer:
         """
         if self._stopped:
             raise BrokerRefused("the embedded broker was stopped: open another one")
-        if self._watching is not None:
+        if self._supervising is not None:
             return
         self._booting = asyncio.create_task(self._boot())
         try:
             await asyncio.wait({self._booting})
         except asyncio.CancelledError:
-            await self._halt()  # the boot may just have succeeded
+            await self._shut_down()  # the boot may just have succeeded
             raise
         if self._booting.cancelled():
             raise BrokerRefused("the embedded broker was stopped while it started")
@@ -203,15 +203,15 @@ class EmbeddedServer:
         The server cannot be started again, because its credentials are for one boot.
         """
         self._stopped = True
-        await self._halt()
+        await self._shut_down()
 
     # -- internals -------------------------------------------------------------------------
 
-    async def _halt(self) -> None:
+    async def _shut_down(self) -> None:
         await cancel_and_wait(self._booting)
-        await cancel_and_wait(self._watching)  # read only now, because the boot starts it
-        self._watching = None
-        await self._end()
+        await cancel_and_wait(self._supervising)  # read only now, because the boot starts it
+        self._supervising = None
+        await self._end_child_and_unlock()
         self._cut_lifeline()
 
     async def _boot(self) -> None:
@@ -226,15 +226,15 @@ class EmbeddedServer:
             raise BrokerRefused(
                 f"the embedded broker cannot run in {self._folder}: {error}"
             ) from None
-        self._watching = asyncio.create_task(self._watch())
+        self._supervising = asyncio.create_task(self._supervise())
         log.info("broker_server_started", pid=self.pid, port=self._port)
 
     async def _first_spawn(self) -> None:
         server_files.prepare_folder(self._folder)
         await self._lock.take()
         try:
-            if self._stores:
-                await self._lock_store()
+            if self._has_store:
+                await self._check_store_owner()
             server_files.clean(self._folder)
             self._program = server_files.find_program()
             await server_files.check_version(self._program)
@@ -242,10 +242,10 @@ class EmbeddedServer:
             if (member := self._spec.member) is not None and member.routed:
                 await refuse_namesake(member, self.url)
         except BaseException:
-            await self._end()
+            await self._end_child_and_unlock()
             raise
 
-    async def _lock_store(self) -> None:
+    async def _check_store_owner(self) -> None:
         """Check that the store fits this server's role, cluster member or alone, and mark it so."""
         member = self._spec.member
         if member is not None and (owner := store_owner.owner_of(member)):
@@ -256,7 +256,7 @@ class EmbeddedServer:
             store_owner.check_alone(self._folder)
             store_owner.note_alone(self._folder)
 
-    async def _end(self) -> None:
+    async def _end_child_and_unlock(self) -> None:
         try:
             await self._end_child()
             if self._lock.held:
@@ -268,8 +268,8 @@ class EmbeddedServer:
 
     async def _spawn(self, port: int) -> None:
         """Start a child and wait until it listens. A failure leaves no child."""
-        if self._stores:
-            await _in_thread(self._check.check)
+        if self._has_store:
+            await _in_thread(self._store_check.check)
         server_files.clean(self._folder)
         for part in (self._spec.member, self._spec.leaf):
             if part is not None:
@@ -277,8 +277,8 @@ class EmbeddedServer:
         server_files.write_config(self._folder, configuration(self._spec, port))
         self._child = await self._fork()
         try:
-            self._port = await self._ready(self._child)
-            self._up, self._listened = True, self._child.pid
+            self._port = await self._wait_for_port(self._child)
+            self._up, self._listening_pid = True, self._child.pid
         except BaseException:
             await self._end_child()
             raise
@@ -320,7 +320,7 @@ class EmbeddedServer:
             os.close(self._lifeline)
             self._lifeline = None
 
-    async def _ready(self, child: asyncio.subprocess.Process) -> int:
+    async def _wait_for_port(self, child: asyncio.subprocess.Process) -> int:
         """Wait until the child listens, and return its port. Raises BrokerRefused."""
         progress = Progress(child.pid, START_STALL_S, "broker_server_recovering")
         while not progress.is_stuck():
@@ -333,7 +333,7 @@ class EmbeddedServer:
             await asyncio.sleep(0.005)
         raise BrokerRefused(f"the embedded broker was not ready and idle for {START_STALL_S:.0f} s")
 
-    async def _watch(self) -> None:
+    async def _supervise(self) -> None:
         """Restart the server whenever it exits, until it has failed MAX_FAILURES times in a row."""
         waits = Backoff(*BACKOFF_S).waits()
         while (child := self._child) is not None:
@@ -393,13 +393,13 @@ class EmbeddedServer:
 
     async def _note_checksums(self, *, is_stopped: bool) -> None:
         """Keep the checksums recent, so that little must be hashed after a kill."""
-        if self._stores:
+        if self._has_store:
             with contextlib.suppress(RuntimeError):  # no thread starts during `atexit`
-                await _in_thread(lambda: self._check.note(is_stopped=is_stopped))
+                await _in_thread(lambda: self._store_check.note(is_stopped=is_stopped))
 
     def _write_error(self, disk: DiskWatch) -> str:
         """Return the reason why the server must be restarted now; empty if there is none."""
-        found = disk.look() if self._stores else "fine"
+        found = disk.look() if self._has_store else "fine"
         self._full = disk.full
         if found == "full":
             self._log_full()
@@ -411,7 +411,7 @@ class EmbeddedServer:
         if found == "room again":
             log.warning("broker_disk_has_room", pid=self.pid)
             return disk.write_error or "its disk was full"
-        if self._stores and not os.access(self._folder, os.W_OK):
+        if self._has_store and not os.access(self._folder, os.W_OK):
             return disk.write_error or "its folder is missing or not writable"
         return disk.write_error
 
@@ -468,7 +468,7 @@ class EmbeddedServer:
 
         A child that has not listened yet has nothing to save, and is killed at once.
         """
-        ready = self._child is not None and self._child.pid == self._listened
+        ready = self._child is not None and self._child.pid == self._listening_pid
         child = self._child
         self._child = None
         self._up = False

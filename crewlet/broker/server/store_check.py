@@ -66,7 +66,7 @@ _GUIDE: Final = "docs/reference/broker.md#damaged-files"
 log = structlog.get_logger(__name__)
 
 
-class _Sum(Struct, frozen=True, array_like=True):
+class _FileCrc(Struct, frozen=True, array_like=True):
     """A file's first `size` bytes had this `crc`. `ending` is the CRC of their last 8."""
 
     size: int
@@ -76,7 +76,7 @@ class _Sum(Struct, frozen=True, array_like=True):
     changed_ns: int
 
     @classmethod
-    def of(cls, data: bytes, stat: os.stat_result) -> _Sum:
+    def of(cls, data: bytes, stat: os.stat_result) -> _FileCrc:
         ending = zlib.crc32(data[-8:])
         return cls(len(data), zlib.crc32(data), ending, stat.st_ino, stat.st_mtime_ns)
 
@@ -94,7 +94,7 @@ class StoreCheck:
         self._folder = folder
         self._is_member = is_member
         self._lock = threading.Lock()
-        self._sums: dict[str, _Sum] = {}
+        self._sums: dict[str, _FileCrc] = {}
         self._has_passed = False
         self._began = 0.0
         self._unchecked = 0
@@ -106,7 +106,7 @@ class StoreCheck:
             self._sums = self._load()
             self._began = time.monotonic()
             self._unchecked = 0
-            had_closed_files = any(not _is_followed(name) for name in self._sums)
+            had_other_files = any(not _is_live_file(name) for name in self._sums)
             for path in self._files("*/**/*"):
                 if path.suffix != ".blk":
                     self._check_other(path)
@@ -116,8 +116,8 @@ class StoreCheck:
             if self._unchecked:
                 log.warning("broker_files_unchecked", blocks=self._unchecked, after_s=READ_LIMIT_S)
             # The server will rewrite the other files, and their old CRCs would undo that.
-            self._sums = {name: one for name, one in self._sums.items() if _is_followed(name)}
-            if had_closed_files:
+            self._sums = {name: one for name, one in self._sums.items() if _is_live_file(name)}
+            if had_other_files:
                 self._save(durable=True)
             self._has_passed = True
 
@@ -127,7 +127,9 @@ class StoreCheck:
             if not self._has_passed:
                 return
             sums = {}
-            for name in map(self._name, self._files("*/**/*")) if is_stopped else self._followed():
+            for name in (
+                map(self._name, self._files("*/**/*")) if is_stopped else self._live_files()
+            ):
                 with suppress(FileNotFoundError):
                     sums[name] = self._sum_of(name)
             if sums != self._sums:
@@ -137,9 +139,9 @@ class StoreCheck:
     # -- the check ------------------------------------------------------------------------
 
     def _check_blocks(self) -> None:
-        """Check those that have changed since their CRC, and then others while there is time.
+        """Check all blocks that have changed since their CRC, and then others while there is time.
 
-        Those without a CRC go first, then those whose loss repeats work, and the newest.
+        Of the others, those without a CRC go first, then those of `_STATE`, and then the newest.
         """
         ranked = []
         for path in self._files("*/msgs/*.blk"):
@@ -148,13 +150,23 @@ class StoreCheck:
             has_changed = known is not None and now != (known.size, known.changed_ns)
             is_history = self._stream(path) not in _STATE
             ranked.append((not has_changed, known is not None, is_history, -stat.st_mtime_ns, path))
-        for may_be_left, *_, path in sorted(ranked):
-            if may_be_left and time.monotonic() > self._began + READ_LIMIT_S:
+        for may_be_skipped, *_, path in sorted(ranked):
+            if may_be_skipped and time.monotonic() > self._began + READ_LIMIT_S:
                 self._unchecked += 1
             else:
                 self._check_block(path)
 
     def _check_block(self, path: Path) -> None:
+        """Walk through the records of one block file, and rewrite it if any is damaged.
+
+        The first `trusted` bytes match their noted CRC, and need no hashing. A block `is_suspect`
+        if its CRC does not match. For a damaged record, the first of these that applies is done:
+
+        1. The CRC shows which byte has changed: repair it.
+        2. It is the end of the block, torn by a crash: leave it to the server.
+        3. It is the row of a task's step: blank its value, so that only this task fails.
+        4. Drop the record, or refuse to start if its loss could repeat finished work.
+        """
         stream = self._stream(path)
         block = stored = Block(f"{stream}-{path.stem}", path.read_bytes())
         known = self._sums.get(self._name(path))
@@ -174,7 +186,7 @@ class StoreCheck:
                 found.append(f"{_record(block, start)} had a wrong byte, which was repaired")
             elif (end := block.next_whole(start)) == len(block.data) and block.is_torn(start):
                 break  # the server cuts it off
-            elif self._is_step(path, block, start) and (blank := block.blanked(start, end)):
+            elif self._is_step_record(path, block, start) and (blank := block.blanked(start, end)):
                 found.append(f"{_record(block, start)} was damaged, so its task fails")
                 block, trusted, is_suspect = blank, 0, False
             else:
@@ -188,7 +200,7 @@ class StoreCheck:
         if found:
             self._replace(path, block.data, found)
         if found or trusted < len(block.data):
-            self._sums[self._name(path)] = _Sum.of(block.data, path.stat())
+            self._sums[self._name(path)] = _FileCrc.of(block.data, path.stat())
 
     def _check_other(self, path: Path) -> None:
         """Undo the change of one byte in a file that is no block, if its CRC is known."""
@@ -215,7 +227,7 @@ class StoreCheck:
         if has_messages and not _settings_are_whole(path):
             raise self._refusal(path, "the file with its settings", "")
 
-    def _is_step(self, path: Path, block: Block, start: int) -> bool:
+    def _is_step_record(self, path: Path, block: Block, start: int) -> bool:
         """Whether the damaged record is surely a step's. If such a row is there but unreadable, its
         task fails alone. The index shows that the damage has spared the subject."""
         subject, index = block.subject_at(start), path.with_name("index.db")
@@ -261,7 +273,7 @@ class StoreCheck:
 
     # -- the CRCs -------------------------------------------------------------------------
 
-    def _followed(self) -> Iterator[str]:
+    def _live_files(self) -> Iterator[str]:
         """Yield the names of the files that are noted while the server runs.
 
         With a Path for each file, this would be half of an idle node's work.
@@ -272,7 +284,7 @@ class StoreCheck:
                 blocks = os.listdir(f"{self._folder}/{stream}msgs")  # noqa: PTH208
                 yield from (f"{stream}msgs/{name}" for name in blocks if name.endswith(".blk"))
 
-    def _sum_of(self, name: str) -> _Sum:
+    def _sum_of(self, name: str) -> _FileCrc:
         known = self._sums.get(name)
         stat = os.stat(f"{self._folder}/{name}")  # noqa: PTH116
         now = stat.st_size, stat.st_ino, stat.st_mtime_ns
@@ -287,14 +299,14 @@ class StoreCheck:
             ends_alike = zlib.crc32(data[: known.size][-8:]) == known.ending
             if ends_alike and not known.covers(data):
                 return known
-        return _Sum.of(data, stat)
+        return _FileCrc.of(data, stat)
 
-    def _load(self) -> dict[str, _Sum]:
+    def _load(self) -> dict[str, _FileCrc]:
         try:
             data = (self._folder / SUMS).read_bytes()
             sums, crc = data[:-4], data[-4:]
             if zlib.crc32(sums).to_bytes(4) == crc:
-                return msgspec.msgpack.decode(sums, type=dict[str, _Sum])
+                return msgspec.msgpack.decode(sums, type=dict[str, _FileCrc])
         except FileNotFoundError:
             return {}
         log.warning("broker_checksums_unreadable", file=str(self._folder / SUMS))
@@ -326,9 +338,11 @@ def damage_in(folder: Path) -> Damage | None:
     return Damage(tuple(lines), since, str(path)) if lines else None
 
 
-def _is_followed(name: str) -> bool:
-    """Whether the file's CRC is noted while the server runs. Such a file has the server's checksum,
-    which tells a change by the server from damage."""
+def _is_live_file(name: str) -> bool:
+    """Whether the file's CRC is noted while the server runs: a block, or a stream's settings.
+
+    Such a file has the server's checksum, which tells a change by the server from damage.
+    """
     return name.endswith(".blk") or (name.endswith(_SETTINGS) and "/obs/" not in name)
 
 

@@ -152,7 +152,7 @@ def _sweep_everything(box: MemoryMailbox) -> Any:
 
 
 _serve, _ask, _stuck = MemoryRequestReply.serve, MemoryClient.ask, MemoryMailbox.stuck
-_write, _record, _pump = MemoryBucket.write, MemoryStore.record, MemoryWatch._pump
+_write, _record, _pump = MemoryBucket.write, MemoryStore.record, MemoryWatch._deliver_queued
 _hand_back, _bury, _publish = MemoryMailbox.hand_back, MemoryBroker.bury, MemoryBroker.publish
 
 PLANTS: dict[str, tuple[Plant, str]] = {
@@ -275,7 +275,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         "a_watch_hears_what_is_there_then_what_is_written",
     ),
     "a watch reports in reverse": (
-        _replace(MemoryWatch, "_pump", _pump_backwards),
+        _replace(MemoryWatch, "_deliver_queued", _pump_backwards),
         "a_watch_hears_what_is_there_then_what_is_written",
     ),
     "a watch omits deletions": (
@@ -287,7 +287,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         "a_closed_watch_hears_nothing",
     ),
     "a watch ends with the first listener's fault": (
-        _replace(MemoryWatch, "_hear", lambda self, entry: self._listener(entry)),
+        _replace(MemoryWatch, "_deliver", lambda self, entry: self._listener(entry)),
         "a_listener_that_raises_is_told_the_next_all_the_same",
     ),
     "any key is taken": (
