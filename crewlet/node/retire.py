@@ -54,7 +54,7 @@ log = structlog.get_logger(__name__)
 
 
 class Retirement:
-    """Retires removed seats. `run` is the singleton's task.
+    """Retires removed seats. `run` is one round of the singleton.
 
     A seat that still holds something is retired only on request, by `retire`.
     """
@@ -98,7 +98,7 @@ class Retirement:
             if own_lease is None or not own_lease.may_start(self._core.clock.monotonic()):
                 why = "no node with the role `workers` retires seats at the moment; try again"
                 raise Refused("not_now", why, exit=1)
-            if await self._wanted() is None:
+            if await self._active_agents() is None:
                 why = f"{self._core.node_id} is not at the active revision; see `crewlet node ls`"
                 raise Refused("not_now", why, exit=1)
             entry = await self._roster.of(handle)
@@ -111,7 +111,7 @@ class Retirement:
     async def sweep(self, own_lease: SeatLease) -> None:
         """Check once every seat that is in the roster, has a mailbox or is in the company."""
         await self._release_leftovers(own_lease)
-        active_agents = await self._wanted()
+        active_agents = await self._active_agents()
         if active_agents is None:
             return
         roster = await self._roster.all()
@@ -124,7 +124,7 @@ class Retirement:
             if handle in active_agents and topics.inbox_of(handle) not in mailboxes.get(handle, {}):
                 await self._recreate_inbox(handle)
 
-    async def _wanted(self) -> frozenset[str] | None:
+    async def _active_agents(self) -> frozenset[str] | None:
         """Return the agent seats of the active revision; None if this node runs another one."""
         active = await self._revisions.active()
         if active is None or not self._core.current.status.is_at(active.revision):
@@ -151,8 +151,8 @@ class Retirement:
     ) -> None:
         """Take the next step for one seat: update its record, retire it, or do nothing.
 
-        `roster` is the roster, `message_counts` counts the messages of each seat that has a
-        mailbox, and `active_agents` has the agent seats of the active revision.
+        `roster` has None for an unreadable record. `message_counts` has each seat with a mailbox,
+        and `active_agents` the agent seats of the active revision.
         """
         stored = roster.get(handle)
         if stored is None and handle in roster:
@@ -185,9 +185,9 @@ class Retirement:
             summary = f"{seat.text}; {way_out(handle)}"
         else:
             summary = f"{handle} was removed, and is retired at {at:%Y-%m-%d %H:%M:%S} UTC"
-        message_counts = seat.holds.get(MESSAGE, 0)
+        messages = seat.holds.get(MESSAGE, 0)
         body = SeatRetirementScheduled(
-            agent_role=handle, delete_at=at, mail=message_counts, summary=summary
+            agent_role=handle, delete_at=at, mail=messages, summary=summary
         )
         now = self._core.clock.now()
         await self._core.queue.record(Event.new(body.TYPE, at=now, trace=Trace.root(), body=body))
@@ -211,7 +211,7 @@ class Retirement:
 
     async def _is_removed(self, handle: str) -> bool:
         """Whether the active revision lacks the seat. False if this node cannot tell."""
-        active_agents = await self._wanted()
+        active_agents = await self._active_agents()
         return active_agents is not None and handle not in active_agents
 
     async def _delete(
@@ -223,11 +223,11 @@ class Retirement:
                 # Read under the seat's lease, when no turn can add anything.
                 holds = (await self._removed.of(handle, entry.record)).holds
                 if is_forced or not holds:
-                    await self._destroy(handle, entry, holds.get(MESSAGE, 0), own_lease)
+                    await self._delete_data(handle, entry, holds.get(MESSAGE, 0), own_lease)
         except TimeoutError:
             log.warning("seat_not_retired_in_time", seat=handle)
         finally:
-            await self._restore(handle)
+            await self._recreate_if_added_again(handle)
 
     async def _acquire(self, handle: str, own_lease: SeatLease) -> Lease | None:
         """Acquire the seat lease under this node's session; None if the seat has an owner."""
@@ -244,14 +244,17 @@ class Retirement:
             log.info("absent_seat_not_acquired", seat=handle, error=str(error))
             return None
 
-    async def _destroy(
-        self, handle: str, entry: RosterEntry, message_counts: int, own_lease: SeatLease
+    async def _delete_data(
+        self, handle: str, entry: RosterEntry, messages: int, own_lease: SeatLease
     ) -> None:
-        """Delete the seat's mailboxes. Raises Conflict if the seat was added again meanwhile."""
+        """End the seat's runs, delete its mailboxes and stored data, and mark it as retired.
+
+        Raises Conflict if the seat was added again meanwhile.
+        """
         roster = self._roster
         clock = self._core.clock
         by = self._core.node_id
-        record = retirement.retiring(entry.record, by=by, now=clock.now(), mail=message_counts)
+        record = retirement.retiring(entry.record, by=by, now=clock.now(), mail=messages)
         stored = await roster.write(handle, record, entry)
         if not await self._is_removed(handle):  # added again while the lease was acquired
             await roster.write(handle, retirement.spared(record), stored)
@@ -268,22 +271,22 @@ class Retirement:
             await self._core.broker.delete(mailbox_of(handle))
         for erase in self._erasers:
             await erase(handle)
-        await self._announce(handle, record)
+        await self._announce_retired(handle, record)
         await roster.write(handle, retirement.retired(record, now=clock.now()), stored)
         log.warning("seat_retired", seat=handle, mail=record.mail)
 
-    async def _announce(self, handle: str, marked: SeatRecord) -> None:
+    async def _announce_retired(self, handle: str, record: SeatRecord) -> None:
         """Record `seat_retired`.
 
         The event's id derives from the time of the removal, so a node that repeats an interrupted
         retirement publishes only a duplicate.
         """
-        since = marked.absent_since or marked.since
-        messages = counted(marked.mail, "message")
+        since = record.absent_since or record.since
+        messages = counted(record.mail, "message")
         body = SeatRetired(
             agent_role=handle,
             absent_since=since,
-            mail=marked.mail,
+            mail=record.mail,
             summary=f"{handle} is retired: its mailboxes are gone, and {messages} with them",
         )
         event = Event.new(
@@ -295,7 +298,7 @@ class Retirement:
         )
         await self._core.queue.record(event)
 
-    async def _restore(self, handle: str) -> None:
+    async def _recreate_if_added_again(self, handle: str) -> None:
         """Recreate the mailboxes if the seat was added again during its retirement.
 
         A node that adds a seat waits only a limited time for the retirement to end, so a deletion

@@ -70,9 +70,8 @@ async def findings(
         yield Finding("failed", "file", str(problem))
     for warning in parsed_file.report.warnings:
         yield Finding("warning", "file", str(warning))
-    if (
-        parsed_file.report or (company := parsed_file.company) is None
-    ):  # a report is true if it has problems
+    # A report is true if it has problems.
+    if parsed_file.report or (company := parsed_file.company) is None:
         return
     yield Finding("ok", "file", f"{file} describes {company.name}")
     for note in (*environment_notes.of_packages(company), *tool_notes.notes(company, folder)):

@@ -62,21 +62,26 @@ class Index:
         self.tables = list(tables)
         self.read = 0
         self._broker: SupportsErasure = broker
-        self._follows = broker if isinstance(broker, FollowsLogs) else None
+        self._log_reader = broker if isinstance(broker, FollowsLogs) else None
         self._store = archive_of(broker.store)
         self._file = NameIndex(folder and folder / FILE)
         self._lock = asyncio.Lock()
-        self._first_event: int | None = None  # None while the file may lack entries
+        # The position of the broker's oldest event, or None while the file may lack entries. A
+        # method that uses the file sets it to None and restores it at its end. So after an error
+        # or a cancellation, searches are refused until the next `catch_up`.
+        self._first_event: int | None = None
         self._last_event = 0
         by_bucket = defaultdict(list)
         for one in self.tables:
             by_bucket[one.table.bucket].append(one)
         # A log's name is made of its indexes' names, so adding an index rebuilds that log's
         # entries.
-        self._logs = {
+        self._indexes_by_log = {
             " ".join(one.name for one in indexes): indexes for indexes in by_bucket.values()
         }
-        self._log_of = {one.name: name for name, indexes in self._logs.items() for one in indexes}
+        self._log_of = {
+            one.name: name for name, indexes in self._indexes_by_log.items() for one in indexes
+        }
 
     async def close(self) -> None:
         await self._file.close()
@@ -97,11 +102,11 @@ class Index:
 
     async def _follow_all(self, on_page: OnPage | None) -> None:
         cursors = await self._file.cursors()
-        for name in cursors.keys() - {EVENTS, *self._logs}:
+        for name in cursors.keys() - {EVENTS, *self._indexes_by_log}:
             await self._file.drop(name)
         # The events go first, because rows refer to them.
         events = await self._follow(EVENTS, None, cursors.get(EVENTS), on_page)
-        for name, tables in self._logs.items():
+        for name, tables in self._indexes_by_log.items():
             await self._follow(name, tables[0].table.bucket, cursors.get(name), on_page)
         self._first_event, self._last_event = events.first, events.last
 
@@ -110,7 +115,7 @@ class Index:
         async with self._lock:
             first_event, self._first_event = self._first_event, None
             await self._file.drop(EVENTS, first_event or 0)
-            for name, tables in self._logs.items():
+            for name, tables in self._indexes_by_log.items():
                 bucket = tables[0].table.bucket
                 # The end is read first: if the bucket is empty, no row lies before that.
                 end, _ = await self._extent(bucket, Extent())
@@ -129,7 +134,8 @@ class Index:
         """Return the keys of the rows that may have one of the names, or have unknown ones."""
         log = self._log_of[index.name]
         numbers = (number_of(f"{index.name} {name}") for name in names)
-        prefix = f"{self._logs[log].index(index)} "  # the indexes of a bucket share its log
+        # The indexes of a bucket share its log, so each entry begins with the number of its index.
+        prefix = f"{self._indexes_by_log[log].index(index)} "
         refs = await self._find(log, numbers, include_unknown=True)
         return {ref.removeprefix(prefix) for ref in refs if ref.startswith(prefix)}
 
@@ -145,9 +151,9 @@ class Index:
         return {ref for _, ref in found}
 
     async def _extent(self, bucket: Bucket | None, known: Extent) -> tuple[Extent, bool]:
-        if self._follows is None:
+        if self._log_reader is None:
             return Extent(), True
-        return await self._follows.extent_of(bucket, known)
+        return await self._log_reader.extent_of(bucket, known)
 
     async def _follow(
         self, name: str, bucket: Bucket | None, cursor: bytes | None, on_page: OnPage | None
@@ -158,10 +164,10 @@ class Index:
         if not is_same_log:
             # Row entries refer to positions of events, so a restored event log invalidates them
             # too.
-            for one in (name,) if bucket else (*self._logs, name):
+            for one in (name,) if bucket else (*self._indexes_by_log, name):
                 await self._file.drop(one)
             raise StoreUnavailable("the broker was restored, so an index is built again")
-        if self._follows is not None and extent.last == indexed.last:
+        if self._log_reader is not None and extent.last == indexed.last:
             return extent
         last = indexed.last
         entries: list[tuple[int, Ref]] = []
@@ -194,7 +200,7 @@ class Index:
                 yield page[-1][0], entries
 
     async def _row_pages(self, name: str, after: int, last: int) -> AsyncIterator[_Page]:
-        indexes = self._logs[name]
+        indexes = self._indexes_by_log[name]
         async for page in self._rows_between(indexes[0].table.bucket, after, last):
             self.read += len(page)
             entries: list[tuple[int, Ref]] = []
@@ -211,7 +217,7 @@ class Index:
                             entries.append((number_of(f"{index.name} {one}"), ref))
             if by_events:
                 events = await self._file.find(EVENTS, {number for number, _ in by_events})
-                first = dict(sorted(events, reverse=True))
+                first = dict(sorted(events, reverse=True))  # the oldest event of each name
                 entries += [(ALWAYS - first.get(number, 0), ref) for number, ref in by_events]
             yield self._store.sequence_of(page[-1].revision), entries
 
@@ -225,8 +231,8 @@ class Index:
         self, bucket: Bucket, after: int, last: int
     ) -> AsyncIterator[Sequence[Entry]]:
         store = self._store
-        if self._follows is not None:
-            async for page in self._follows.rows_between(bucket, after, last):
+        if self._log_reader is not None:
+            async for page in self._log_reader.rows_between(bucket, after, last):
                 yield page
         elif bucket.history:
             while entry := await store.following(bucket, "", after + 1):

@@ -1,7 +1,13 @@
 """Deletes an erased conversation's logs, and removes its lessons and episodes from other logs.
 
-A turn's log has a copy of each lesson or episode that the turn was shown. A log of another
-conversation that has such a copy is a part of the kind `reader`.
+A turn's log has a copy of each lesson or episode that the turn was shown. The erasure's scope lists
+what must change, as parts of these kinds:
+
+- `log`: a log of the conversation. It is deleted.
+- `reader`: a log of another conversation that has such a copy. It is written again without it.
+- `piece`: the sequence of the last piece of one of those logs (see `LogEraser`).
+- `moved`: a log that is written again unchanged, only because of its pieces.
+- `unreadable`: a damaged log that may have a copy. It stays, and is reported.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -44,7 +50,7 @@ class LogEraser(Eraser):
     def __init__(self, transcripts: Transcripts) -> None:
         self._transcripts = transcripts
         self._store = transcripts.keeping.store
-        # In the order in which a fold moves rows, so that the index misses none that moves.
+        # Rows move from the first tables to the last. In this order, the index misses none.
         self._with_copies: tuple[TableIndex[Any], ...] = (
             *(
                 TableIndex("copies", table, partial(self._ids_in_rows, table), origins_of, log_key)

@@ -5,10 +5,13 @@ An erasure is a stored row (`Progress`) that all nodes watch. It goes through th
 1. `running`: each node stops the conversation's turns, and then adds itself to the row's `quiet`.
    The leading node searches for more of the conversation (a `Survey`). Each find makes all nodes
    stop their work on that too. When a search that started after they all stopped has found nothing
-   new, the leader deletes the conversation from the broker. Other conversations whose logs are
-   written again are paused too: their turns end as usual, and none starts.
+   new, the leader deletes the conversation from the broker.
 2. `waiting`: each node in the row's `pending` erases the conversation from its own files.
 3. `done`: the stored ids are deleted, and the row expires a day later.
+
+The log of another conversation may have a copy of an erased lesson, or share its storage with an
+erased log. Such a log is rewritten (`logs.py`), and its seat is in the row's `held`. Meanwhile that
+conversation is paused: its running turn ends as usual, and no new one starts.
 
 The ids of the conversation's messages, turns and logs form its `Scope`. They are stored page by
 page, apart from the row. `row.pages` names those pages, so it changes whenever more is found.
@@ -136,7 +139,7 @@ class Erasures:
             blocker.delays.add(handle)
         if not is_leased(messages[0].delivery):
             return Defer(BEING_ERASED, STEP_RETRY_S)
-        if blocker is not None and self._holds_seat(blocker, handle):  # no other message could pass
+        if blocker is not None and self._holds_all_turns(blocker, handle):  # none could pass
             return FreeDefer(BEING_ERASED, STEP_RETRY_S)
         self._set_aside.add(handle, messages, self.host.tasks.clock.monotonic())
         return FreeNak(BEING_ERASED, delay_s=SET_ASIDE_S)
@@ -167,13 +170,13 @@ class Erasures:
                 if awaited in _log_keys(one.scope):
                     return one
         for one in (one for one in erasures if handle in one.row.held):
-            if self._holds_seat(one, handle):
+            if self._holds_all_turns(one, handle):
                 return one
             if any(one.rewrites_log_of(handle, message) for message in messages):
                 return None if self._awaits_adoption(handle) else one
         return None
 
-    def _holds_seat(self, erasure: OpenErasure, handle: str) -> bool:
+    def _holds_all_turns(self, erasure: OpenErasure, handle: str) -> bool:
         """Whether all the seat's turns must wait, because this node has not read the scope yet.
 
         Until then, as after a restart, it does not know which of the seat's logs are rewritten.
@@ -189,18 +192,19 @@ class Erasures:
         """
         tasks = self.host.tasks
         return any(
-            self._is_other_program(run) and not tasks.turns.is_running(run.origin.turn_id)
+            self._is_program_in_rewritten_log(run)
+            and not tasks.turns.is_running(run.origin.turn_id)
             for run in tasks.runs.of(handle)
         )
 
-    def _is_other_program(self, run: Run) -> bool:
+    def _is_program_in_rewritten_log(self, run: Run) -> bool:
         """Whether the run is an unfinished agent program in a log that is rewritten, not erased."""
         erasures = self._unfinished()
         is_erased = any(has_run(one.scope, run) for one in erasures)
         is_rewritten = any(one.rewrites_log_of_run(run) for one in erasures)
         return bool(run.process) and not run.over and is_rewritten and not is_erased
 
-    async def _has_other_program(self, row: Progress, alive: Sequence[str]) -> bool:
+    async def _awaits_program(self, row: Progress, alive: Sequence[str]) -> bool:
         """Whether an agent program may yet end its turn in a log that is written again.
 
         This reads the store, because a node that has restarted may not have the seat yet.
@@ -208,7 +212,7 @@ class Erasures:
         tasks = self.host.tasks
         held = [handle for handle in row.held if tasks.company().seat(handle)]
         runs = [run for handle in held for run in await RUNS.values(tasks.store, f"{handle}.")]
-        programs = filter(self._is_other_program, runs)
+        programs = filter(self._is_program_in_rewritten_log, runs)
         return any(run.node in alive or _is_awaited(run, tasks.clock.now()) for run in programs)
 
     def has_erased(self, turn_completed: Event) -> bool:
@@ -263,7 +267,7 @@ class Erasures:
         alive = await self.host.alive()
         if row.leader == self._node:
             are_quiet = set(alive) <= set(row.quiet)
-            are_quiet = are_quiet and not await self._has_other_program(row, alive)
+            are_quiet = are_quiet and not await self._awaits_program(row, alive)
             led.append(LoadedErasure(row, erasure.scope, are_quiet))
         elif row.leader not in alive:
             await self._store.change(row, partial(structs.replace, leader=self._node))
@@ -281,11 +285,11 @@ class Erasures:
         turns = [work for work in self.turns if _is_in_scope(scope, work)]
         for work in turns:
             work.stop(StopRequest(row.by or HOST, ERASED, voids_answer=True), tasks.turns)
-        are_done = [eraser.stop_here(scope) for eraser in self.host.erasers()]
+        erasers_stopped = [eraser.stop_here(scope) for eraser in self.host.erasers()]
         erasure.is_withheld = True
         # Stop the background packing of these logs, which would write erased rows back.
         is_frozen = self._transcripts.freeze(_log_keys(scope))
-        if turns or not all(are_done):
+        if turns or not all(erasers_stopped):
             return False
         if not scope.turns.isdisjoint(self.host.reflecting()):
             return False  # a reflection may still store a lesson from an erased turn

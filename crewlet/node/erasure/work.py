@@ -2,6 +2,10 @@
 
 An erasure cannot rely on events alone: a backup may leave them out, they expire, and a full disk
 delays them.
+
+Each of the three tables has two methods here. `_names_in_...` tells the index under which
+conversation to list a row. `_work_in_...` reads a listed row during an erasure. A row that does not
+record its conversation is listed `ByEvents`: it is found through the events of its turn or message.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterable
@@ -133,6 +137,8 @@ class WorkRows:
         for key in await self._store.names(STEPS.bucket, f"{task}."):
             if (row := await STEPS.get(self._store, key)) is None or not row.turn_id:
                 continue  # such as an early signal, which a task that stays may have
+            # If the task's row names a conversation and the step names none, the task's row counts.
+            # If the step names another one, it is left from an earlier task with the same id.
             if (root := await self._root_of_task(row.task)) not in (None, row.root):
                 return Work(handle, row.task, root=root) if row.root is None else None
             if row.root is not None:
@@ -179,6 +185,7 @@ def _names_of(work: Work | None) -> list[str | ByEvents]:
 
 
 def _has_text(row: LedgerRow) -> bool:
+    """Whether the row may quote the conversation: it has an answer, or the reason of a failure."""
     result = row.result
     has_reason = result and result.reason and result.outcome != STOPPED and result != TAKEN
     return bool(has_reason or (result and result.answer))
@@ -195,6 +202,7 @@ def _unknown_question(key: str, message: str) -> Work | None:
 
 
 def _task_of(key: str) -> str:
+    """Return the first two parts of a step's key, which name the seat and the task."""
     return ".".join(key.split(".")[:2])
 
 

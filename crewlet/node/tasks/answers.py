@@ -62,14 +62,14 @@ the seat, or is not connected.
 class Waiter:
     """One caller's wait for one task.
 
-    `rows` queues the task's progress for the caller. A None in it only wakes the caller, which then
-    reads what is stored, or ends its wait if the node is stopping.
+    `updates` queues the task's progress for the caller. A None in it only wakes the caller, which
+    then reads what is stored, or ends its wait if the node is stopping.
     """
 
     def __init__(self, event_id: str, reads: int) -> None:
         self.event_id = event_id
         self.tracker = TaskTracker(event_id)
-        self.rows: asyncio.Queue[Progress | None] = asyncio.Queue()
+        self.updates: asyncio.Queue[Progress | None] = asyncio.Queue()
         self.ids: set[str] = set()
         """The task's id, and those of its suspended turns and of the replies that it waits for."""
         self.reads = reads
@@ -87,11 +87,8 @@ class Waiter:
         """Whether the task is suspended, and the last read has left out what it waits for."""
         self.worked: LedgerRow | None = None
         """The ledger's row of a named task, if this node has written or read it."""
-        self.hearing: ListeningSpan = None
-        """The node's `ListeningSpan` at this waiter's last read.
-
-        None makes it read in the next round.
-        """
+        self.read_span: ListeningSpan = None
+        """The node's `ListeningSpan` at this waiter's last read. None forces another read."""
 
     def is_before_task(self, event: Event) -> bool:
         """Whether the event is about an earlier task with the same id."""
@@ -125,7 +122,7 @@ class Answers:
         self._subscribing = asyncio.Lock()
         self._reading = asyncio.Lock()
         self._reads_begun = 0
-        self._last_whole_read = 0
+        self._last_finished_read = 0
         self._stopped = False
         ledger.on_result(self._on_result)
 
@@ -148,7 +145,7 @@ class Answers:
             self._idle_check.cancel()
         for waiters in self._waiters.values():
             for waiter in waiters:
-                waiter.rows.put_nowait(None)
+                waiter.updates.put_nowait(None)
         for subscription in self._subscriptions:
             await subscription.close()
 
@@ -190,36 +187,36 @@ class Answers:
             self._remove(waiter)
 
     async def follow(self, waiter: Waiter, timeout_s: float) -> AsyncGenerator[Progress]:
-        """Yield the task's progress. The last row is final, unless the node stops first."""
+        """Yield the task's progress. The last update is final, unless the node stops first."""
         now = self._core.clock.monotonic
         deadline = now() + timeout_s
         named = is_named(waiter.event_id)
         # A named task may have ended long ago, and a late waiter may have missed events, so both
         # begin with a read. For a task that this caller has just stored, that read can wait.
-        is_read_put_off = named and waiter.is_new and timeout_s > FIRST_READ_DELAY_S
-        if (named or waiter.is_late) and not is_read_put_off:
+        is_read_delayed = named and waiter.is_new and timeout_s > FIRST_READ_DELAY_S
+        if (named or waiter.is_late) and not is_read_delayed:
             # A task that was suspended often ends within moments, as after a signal. So the stored
             # events, which are many and tell only of its progress, are left for the second read.
             skips_events = named and timeout_s > FIRST_READ_DELAY_S
             await self._catch_up(waiter, timeout_s, with_events=not named, only_rows=skips_events)
-            is_read_put_off = waiter.lacks_progress
-        while not (self._stopped and waiter.rows.empty()):
+            is_read_delayed = waiter.lacks_progress
+        while not (self._stopped and waiter.updates.empty()):
             is_idle = waiter in self._idling
             pause_s = (
-                FIRST_READ_DELAY_S if is_read_put_off else IDLE_REREAD_S if is_idle else REREAD_S
+                FIRST_READ_DELAY_S if is_read_delayed else IDLE_REREAD_S if is_idle else REREAD_S
             )
             try:
                 async with asyncio.timeout(min(pause_s, deadline - now())):
-                    row = await waiter.rows.get()
+                    row = await waiter.updates.get()
             except TimeoutError:
-                if now() >= deadline and not is_read_put_off:
+                if now() >= deadline and not is_read_delayed:
                     yield waiter.tracker.timeout()
                     return
                 row = None
             if row is None:
                 if not self._stopped:
-                    await self._catch_up(waiter, deadline - now(), with_events=not is_read_put_off)
-                is_read_put_off = False
+                    await self._catch_up(waiter, deadline - now(), with_events=not is_read_delayed)
+                is_read_delayed = False
                 continue
             if row.final and named and (row := await self._stored_end(waiter, row)) is None:
                 continue
@@ -251,7 +248,7 @@ class Answers:
         """Pass an event's progress to each caller whose task it is about."""
         for waiter in [one for id in ids_in(event) for one in self._waiters.get(id, ())]:
             if not waiter.is_before_task(event) and (row := waiter.tracker.progress(event)):
-                waiter.rows.put_nowait(row)
+                waiter.updates.put_nowait(row)
                 if row.outcome == "suspend":
                     for id in (row.turn_id, *waiter.tracker.messages):
                         self._index(waiter, id)
@@ -260,9 +257,9 @@ class Answers:
         """Give a result that this node has written to the ledger to the task's waiters."""
         for waiter in self._waiters.get(message_of(row.event_id), ()):
             waiter.worked = row
-            waiter.hearing = None  # the event of this result may get lost, so it must not idle
+            waiter.read_span = None  # the event of this result may get lost, so it must not idle
 
-    # -- idle callers------------------------------------------------------------------
+    # -- idle callers ------------------------------------------------------------------
 
     def _listening_span(self, waiter: Waiter) -> ListeningSpan:
         """Return the `ListeningSpan` for the waiter's task, or None if it may miss an event."""
@@ -275,7 +272,7 @@ class Answers:
 
     def _has_missed_nothing(self, waiter: Waiter) -> bool:
         """Whether the node has missed no event of the task since the waiter's last read."""
-        return waiter.hearing is not None and waiter.hearing == self._listening_span(waiter)
+        return waiter.read_span is not None and waiter.read_span == self._listening_span(waiter)
 
     def _make_idle(self, waiter: Waiter) -> None:
         self._idling[waiter] = None
@@ -292,7 +289,7 @@ class Answers:
             if self._has_missed_nothing(waiter):
                 self._make_idle(waiter)
             else:
-                waiter.rows.put_nowait(None)
+                waiter.updates.put_nowait(None)
 
     # -- what is stored ---------------------------------------------------------------
 
@@ -309,29 +306,29 @@ class Answers:
         named = is_named(waiter.event_id)
         was_idle = waiter in self._idling
         self._idling.pop(waiter, None)
-        is_current = self._has_missed_nothing(waiter) and not was_idle
+        are_rows_current = self._has_missed_nothing(waiter) and not was_idle
         try:
             async with asyncio.timeout(max(MIN_READ_TIMEOUT_S, left_s)):
-                if not is_current:
+                if not are_rows_current:
                     await self.listen()
-                    waiter.hearing = self._listening_span(waiter)
-                if named and not is_current:
+                    waiter.read_span = self._listening_span(waiter)
+                if named and not are_rows_current:
                     await self._read_rows(waiter, only_rows=only_rows)
                 if with_events:
                     await self._read_events(waiter)
                 if (seat := waiter.tracker.asking_seat) and not named:
                     await self._read_inquiry(waiter, seat)
         except BrokerError, StoreUnavailable, TimeoutError:  # the next round tries again
-            waiter.hearing = None
+            waiter.read_span = None
         if len(self._subscriptions) < len(WATCHED):
-            waiter.hearing = None
-        if is_current and with_events and self._has_missed_nothing(waiter):
+            waiter.read_span = None
+        if are_rows_current and with_events and self._has_missed_nothing(waiter):
             self._make_idle(waiter)
 
     async def _read_events(self, waiter: Waiter) -> None:
         """Give the newest stored events to all waiters, unless another waiter has just done so."""
         async with self._reading:
-            if self._last_whole_read <= waiter.reads:
+            if self._last_finished_read <= waiter.reads:
                 self._reads_begun += 1
                 for kind in WATCHED:
                     for topic, body in await self._core.broker.recent(
@@ -339,7 +336,7 @@ class Answers:
                     ):
                         with suppress(CorruptEvent):
                             self._on_event(topic, decode(body))
-                self._last_whole_read = self._reads_begun
+                self._last_finished_read = self._reads_begun
             waiter.reads = self._reads_begun
 
     async def _read_rows(self, waiter: Waiter, *, only_rows: bool) -> None:
@@ -347,19 +344,19 @@ class Answers:
         if (task := await self._tasks.get(waiter.event_id)) is None:
             return
         waiter.task = task
-        waiter.hearing = self._listening_span(waiter)
+        waiter.read_span = self._listening_span(waiter)
         worked = waiter.worked
         if worked is None or worked.result is None or worked.result.outcome != "ack":
             worked = await self._ledger.with_result(task.handle, waiter.event_id)
         if row := final_row(task, worked):
             waiter.worked = worked
-            waiter.rows.put_nowait(row)
+            waiter.updates.put_nowait(row)
         elif worked is not None:  # its turn is suspended
             waiter.tracker.resumes_as(worked.turn_id)
             self._index(waiter, worked.turn_id)
             waiter.lacks_progress = only_rows
             if only_rows:
-                waiter.hearing = None
+                waiter.read_span = None
                 return
             await self._read_events(waiter)
             await self._read_inquiry(waiter, task.handle)
@@ -370,7 +367,7 @@ class Answers:
         for inquiry in await self._inquiries.of(handle, [waiter.event_id]):
             if inquiry.result is not None or inquiry.awaits != tracker.awaits:
                 turn = Progress(outcome="", final=False, turn_id=inquiry.ended_by)
-                waiter.rows.put_nowait(tracker.in_inquiry(inquiry_state(inquiry), turn))
+                waiter.updates.put_nowait(tracker.in_inquiry(inquiry_state(inquiry), turn))
                 for id in tracker.messages:
                     self._index(waiter, id)
 
@@ -386,7 +383,7 @@ class Answers:
         # Only a known success needs no new read. A failed task may have been retried since.
         if stored_end is not None and stored_end.outcome == "ack":
             return stored_end
-        waiter.hearing = None
+        waiter.read_span = None
         try:
             if task is None or reported_end.outcome == "dead_letter":
                 task = await self._tasks.get(waiter.event_id)

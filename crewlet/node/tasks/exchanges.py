@@ -68,9 +68,8 @@ class Exchanges:
             if not later or later[-1].timestamp - task.timestamp >= SAME_TASK:
                 later.append(task)
                 self.tasks.append(task)
-        self._observations: dict[
-            tuple[str, datetime], Observation
-        ] = {}  # by the task's event id and time
+        # By the task's event id and time.
+        self._observations: dict[tuple[str, datetime], Observation] = {}
 
     def add(self, event: Event) -> None:
         """Apply a recorded event to each task of the page that it is about."""

@@ -66,6 +66,8 @@ class TaskOwner:
     """Cancels and expires the tasks of this node's seats.
 
     `event_id` and `task` name a task by its event, and `task_id` is the id that its sender gave.
+    A parameter `seat` is the seat's `SeatCancels`: its `rows` are the stored cancels by event id,
+    and `unfinished` are those whose task has not ended yet.
     Methods for one task raise one of OUTAGES, and may be repeated.
     """
 
@@ -307,9 +309,8 @@ class TaskOwner:
             del self._serving[work]
         if not seat.unfinished:
             return outcome
-        deferral = await self._with_cancels(
-            work, self._drop_ended_messages
-        )  # a cancel has come during the turn
+        # A cancel has come during the turn.
+        deferral = await self._with_cancels(work, self._drop_ended_messages)
         if work.messages or isinstance(outcome, Ack):
             return outcome
         # All its messages were dropped, so the turn's failure must not cause a retry.

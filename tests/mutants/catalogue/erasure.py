@@ -49,7 +49,7 @@ def a_busy_checkpoint_counts(patch: Patches) -> None:
 )
 def an_erasure_holds_the_whole_seat(patch: Patches) -> None:
     """All customers of a seat wait while one's lesson is erased."""
-    patch.set(Erasures, "_holds_seat", lambda erasures, one, handle: handle in one.row.held)
+    patch.set(Erasures, "_holds_all_turns", lambda erasures, one, handle: handle in one.row.held)
 
 
 @TIER.fault(

@@ -80,7 +80,7 @@ def retirement_uses_a_stale_company(patch: Patches) -> None:
     async def own(retirement: Retirement) -> frozenset[str]:
         return frozenset(seat.handle for seat in retirement._core.company.agents())
 
-    patch.set(Retirement, "_wanted", own)
+    patch.set(Retirement, "_active_agents", own)
 
 
 @TIER.fault(
