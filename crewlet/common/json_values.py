@@ -1,7 +1,8 @@
 """Writes a user's values as JSON and reads them back: a step's value, a task's text, its answer.
 
-A typed value comes back equal, or it is refused. JSON would otherwise lose a field with an alias, a
-secret or a NaN without any error. No message here quotes a value, because it may hold a secret.
+A typed value comes back equal, or it is refused: `as_json` decodes what it has encoded, and
+compares the two. JSON would otherwise lose a field with an alias, a secret or a NaN without any
+error. No message here quotes a value, because it may hold a secret.
 """
 
 import dataclasses
@@ -23,7 +24,7 @@ OWN_TYPES: Final = object()
 _WITHOUT_VALUE: Final = ("Expected `", "Object missing required field")
 """The starts of those decoding errors that quote no part of the value."""
 
-_DUMPS: Final[tuple[dict[str, bool], ...]] = (
+_DUMP_OPTIONS: Final[tuple[dict[str, bool], ...]] = (
     {},
     {"by_alias": True},
     {"round_trip": True},
@@ -129,8 +130,8 @@ def _readable_dump(model: Any, *, by_name: bool) -> object:
     plain = _plain_dump(model)
     if not _is_model(model):
         return plain
-    best, most_read = plain, -1
-    dumps = (model.model_dump(mode="json", **options) for options in _DUMPS[1:])
+    best, most_read_bytes = plain, -1
+    dumps = (model.model_dump(mode="json", **options) for options in _DUMP_OPTIONS[1:])
     for data, dump in {msgspec.json.encode(one): one for one in (plain, *dumps)}.items():
         try:
             back = _decode(data, type(model), by_name=by_name)
@@ -138,14 +139,21 @@ def _readable_dump(model: Any, *, by_name: bool) -> object:
             continue
         # A key that is ignored does no harm while its field has the default. Prefer the dump of
         # which most is read, or the keys of one class would vary with its values.
-        read = len(msgspec.json.encode(back.model_dump(mode="json", exclude_unset=True)))
-        if read > most_read and not _difference(model, back, ""):
-            best, most_read = dump, read
+        read_bytes = len(msgspec.json.encode(back.model_dump(mode="json", exclude_unset=True)))
+        if read_bytes > most_read_bytes and not _difference(model, back, ""):
+            best, most_read_bytes = dump, read_bytes
     return best
 
 
 def _loss(value: object, data: bytes, shape: Any) -> str:
-    """Say which part of `value` would not come back from `data`, or return ''."""
+    """Say which part of `value` would not come back from `data`, or return ''.
+
+    A secret is always a loss. Beyond that, it depends on `shape`:
+
+    - OWN_TYPES: each dataclass, struct or model in the value is decoded into its own class.
+    - None, or a type that the value does not have: the reader expects other data, so none is lost.
+    - The value's type: all of `data` is decoded into it.
+    """
     if isinstance(value, str) and shape in (None, OWN_TYPES):
         return ""
     for path, part in _parts(value, _name(value)):
@@ -190,7 +198,7 @@ def _difference(sent: Any, back: Any, path: str) -> str:
         if sent.keys() != back.keys():
             return f"`{path}` would have other keys"
         pairs = ((one, back[key], f"{path}[...]") for key, one in sent.items())
-    elif _are_alike(sent, back) and len(sent) == len(back):
+    elif _are_same_sequence_type(sent, back) and len(sent) == len(back):
         pairs = ((one, back[index], f"{path}[{index}]") for index, one in enumerate(sent))
     elif _is_equal(sent, back):
         return ""
@@ -203,7 +211,7 @@ def _difference(sent: Any, back: Any, path: str) -> str:
     return next(filter(None, (_difference(*pair) for pair in pairs)), "")
 
 
-def _are_alike(sent: object, back: object) -> bool:
+def _are_same_sequence_type(sent: object, back: object) -> bool:
     return any(isinstance(sent, kind) and isinstance(back, kind) for kind in (list, tuple))
 
 
