@@ -7,8 +7,8 @@ encodes its value. `Steps` stores nothing; on a node, `turns.durable` extends it
 import asyncio
 import inspect
 import reprlib
-from collections.abc import Callable, Coroutine, Mapping, Sequence
-from contextvars import ContextVar
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from contextvars import Context, ContextVar
 from functools import partial
 from typing import Any, Final, cast
 
@@ -17,6 +17,7 @@ from msgspec import Struct
 from crewlet.common.json_values import NotJson, as_json, check_shape, from_json
 from crewlet.errors import NodeRefused, StepFailed
 from crewlet.events.ids import derived_id
+from crewlet.turns.contract.detachable import Detachable
 from crewlet.turns.contract.waits import WaitRequest
 
 MAX_NAME: Final = 200
@@ -193,7 +194,7 @@ async def run_step(
 
 
 class StepCall:
-    """Calls a step's function and stores its value, in an asyncio task of its own.
+    """Calls a step's function in the caller's asyncio task, and stores its value.
 
     If one step of a `TaskGroup` raises, the group cancels the others. That stops neither a thread
     nor an effect that has happened, so such a step goes on, and its value is stored.
@@ -204,58 +205,58 @@ class StepCall:
         self._step = step
         self._function = function
         self._shape = shape
-        self._awaited: object = None
-        """What the function has returned, while that is being awaited."""
 
     async def result(self) -> bytes:
         """Return the stored value, or raise the function's error."""
-        task = asyncio.Task(self._caught(), loop=asyncio.get_running_loop(), eager_start=True)
-        while not task.done():
-            try:
-                await asyncio.wait((task,))
-            except asyncio.CancelledError as cancellation:
-                if self._awaited is None or _is_in_thread(self._awaited):
-                    self._steps.raised(self._step, cancellation)
-                    raise
-                task.cancel()
-        if isinstance(result := task.result(), BaseException):
-            self._steps.raised(self._step, result)
-            raise result
-        return result
-
-    async def _caught(self) -> bytes | BaseException:
-        try:
-            return await _store(self._steps, self._step, await self._call(), self._shape)
-        except GeneratorExit:
-            raise
-        except BaseException as error:  # a SystemExit that leaves a task would stop the node
-            return error
+        call = Detachable(self._call(), _RUNNING, self._step)
+        result = await _caught(call)
+        if call.is_detached:
+            # In a copy of the context, the function could not reset a variable that it has set.
+            caller = asyncio.current_task()
+            _start(self._finish(call), caller.get_context() if caller else None)
+        elif not (ending := _start(self._end(result))).done():
+            result = await _caught(asyncio.shield(ending))
+        else:
+            result = ending.result()
+        if isinstance(result, _Failure):
+            self._steps.raised(self._step, result.error)
+            raise result.error
+        return cast(bytes, result)
 
     async def _call(self) -> object:
-        token = _RUNNING.set(self._step)
-        try:
-            result = self._function(self._step.key)
-            if inspect.isawaitable(result):
-                self._awaited = result
-                result = await result
-        except GeneratorExit:
-            raise
-        except BaseException as error:
-            self._awaited = None
-            await self._steps.abort(self._step, error)
-            raise
-        self._awaited = None
-        _RUNNING.reset(token)
-        return result
+        result = self._function(self._step.key)
+        return await result if inspect.isawaitable(result) else result
+
+    async def _finish(self, call: Awaitable[object]) -> object:
+        return await self._end(await _caught(call))
+
+    async def _end(self, result: object) -> object:
+        """Record how the function has ended. Return the stored value, or a `_Failure`."""
+        if isinstance(result, _Failure):
+            return await _caught(self._steps.abort(self._step, result.error)) or result
+        return await _caught(_store(self._steps, self._step, result, self._shape))
 
 
-def _is_in_thread(awaited: object) -> bool:
-    """Whether this coroutine, or one that it awaits, is in `asyncio.to_thread`."""
-    while inspect.iscoroutine(awaited):
-        if awaited.cr_code.co_name == "to_thread":
-            return True
-        awaited = awaited.cr_await
-    return False
+class _Failure(Struct, frozen=True):
+    error: BaseException
+
+
+async def _caught(awaitable: Awaitable[object]) -> object:
+    """Return an error as a `_Failure`. A SystemExit that leaves a task would stop the node."""
+    try:
+        return await awaitable
+    except GeneratorExit:
+        raise
+    except BaseException as error:
+        return _Failure(error)
+
+
+def _start(
+    coroutine: Coroutine[Any, Any, object], context: Context | None = None
+) -> asyncio.Task[object]:
+    """Start a task that outlives its caller. With the caller's own `context`, it starts later."""
+    loop = asyncio.get_running_loop()
+    return asyncio.Task(coroutine, loop=loop, context=context, eager_start=context is None)
 
 
 def run_step_blocking(

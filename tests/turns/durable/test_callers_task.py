@@ -1,0 +1,107 @@
+"""A step's function runs in its caller's asyncio task, as it would in plain Python."""
+
+import asyncio
+import threading
+from collections import defaultdict
+from contextvars import ContextVar, copy_context
+
+import anyio
+import pytest
+
+from tests.turns.durable.shop import play
+
+pytestmark = pytest.mark.certifies(4370)
+
+USER = ContextVar("user", default="")
+
+
+def answer_of(handler):
+    answers = []
+
+    async def test(shop):
+        answers.append(await shop.far.request("dev", "x", timeout_s=60))
+
+    play(handler, test)
+    return answers[0]
+
+
+def test_a_step_commits_the_session_that_its_handler_has_filled():
+    sessions = defaultdict(list)  # by task, as in SQLAlchemy's `async_scoped_session`
+
+    async def commit(key):
+        await asyncio.sleep(1)
+        return sessions[asyncio.current_task()]
+
+    async def handler(shop, turn):
+        sessions[asyncio.current_task()].append("row")
+        return await turn.step("commit", commit)
+
+    assert answer_of(handler) == '["row"]'
+
+
+def test_the_handler_reads_a_context_variable_that_a_step_has_set():
+    async def handler(shop, turn):
+        await turn.step("log in", lambda key: bool(USER.set("kim")))
+        return USER.get()
+
+    assert answer_of(handler) == "kim"
+
+
+def test_a_step_shields_its_effect_from_the_cancel_scope_of_its_handler():
+    async def handler(shop, turn):
+        done = []
+
+        async def pay(key):
+            with anyio.CancelScope(shield=True):
+                await asyncio.sleep(3)
+                done.append("paid")
+
+        with anyio.move_on_after(1):
+            await turn.step("pay", pay)
+        return done
+
+    assert answer_of(handler) == '["paid"]'
+
+
+@pytest.mark.real
+@pytest.mark.quick
+@pytest.mark.certifies(3615)
+def test_a_step_in_a_thread_obeys_its_own_time_limit_and_outlives_its_callers(tmp_path):
+    released = threading.Event()
+
+    async def gives_up(key):
+        try:
+            async with asyncio.timeout(0):
+                await asyncio.to_thread(released.wait, 30)
+        except TimeoutError:
+            return "gave up"
+
+    async def handler(shop, turn):
+        limit = asyncio.timeout(None)
+        loop, context = asyncio.get_running_loop(), copy_context()
+        ended = asyncio.Event()
+
+        async def goes_on(key):
+            loop.call_soon(limit.reschedule, 0, context=context)
+            with USER.set("kim"):
+                await asyncio.to_thread(released.wait, 30)
+            ended.set()
+
+        first = await turn.step("own limit", gives_up)
+        with pytest.raises(TimeoutError):
+            async with limit:
+                await turn.step("caller's limit", goes_on)
+        released.set()
+        await ended.wait()
+        return first
+
+    async def test(shop):
+        assert await shop.far.request("dev", "x", id="a", timeout_s=60) == "gave up"
+        steps = (await shop.far.status("dev", "a")).steps
+        assert {one.name: one.kind for one in steps} == {
+            "own limit": "step",
+            "caller's limit": "step",
+        }
+        assert len(shop.turns) == 1
+
+    play(handler, test, "jetstream", tmp_path)
