@@ -169,10 +169,13 @@ class PassedErrors:
     def _goes_past(self, subtask: Subtask | None, one: _Received) -> bool:
         """Whether a step that begins in `subtask` shows that the handler has caught this error.
 
-        That is usually so, with two exceptions. After an error, the siblings in a `gather` go on
+        That is usually so, with three exceptions. After an error, the siblings in a `gather` go on
         while the error is still on its way to their parent. After a cancellation, a `finally` block
-        may begin a step while its group or the whole turn is being cancelled.
+        may begin a step while its group or the whole turn is being cancelled. And a task in the
+        background may have failed before the handler awaits it.
         """
+        if _is_unretrieved(one):
+            return False
         root = HANDLER_TASK.get()
         is_sibling = subtask is not None and not one.siblings.isdisjoint(
             {subtask, *ancestors(subtask)}
@@ -282,6 +285,13 @@ class PassedErrors:
         later = self._received[self._received.index(error) + 1 :]
         cancelled = (one for one in later if one.is_cancellation and one.steps is error.steps)
         return [one.name for one in cancelled if one.subtask and one.subtask.cancelled()]
+
+
+def _is_unretrieved(one: _Received) -> bool:
+    """Whether the error has ended an asyncio task whose result no code has read yet."""
+    if one.subtask is None or not _has_ended_with(one.subtask, one.error):
+        return False
+    return bool(getattr(one.subtask, "_log_traceback", False))  # reading the result clears it
 
 
 def _has_ended_with(subtask: Subtask, error: BaseException) -> bool:

@@ -394,3 +394,19 @@ def test_a_step_that_a_group_cancels_for_a_passing_error_runs_in_the_retry():
         assert await shop.far.request("dev", "go", timeout_s=60) == "done"
 
     play(handler, test)
+
+
+@pytest.mark.certifies(3326)
+def test_the_error_of_a_task_that_is_awaited_after_other_steps_is_retried():
+    async def handler(shop, turn):
+        mail = asyncio.create_task(turn.step("mail", failing_once(shop, "mail", OSError("down"))))
+        await asyncio.sleep(1)
+        await turn.step("pay", shop.effect("pay"))
+        await mail
+        return "done"
+
+    async def test(shop):
+        assert await shop.far.request("dev", "x") == "done"
+        assert shop.calls == {"mail": 2, "pay": 1}
+
+    play(handler, test)
