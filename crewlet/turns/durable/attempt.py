@@ -22,7 +22,7 @@ from crewlet.events import Event
 from crewlet.events.ids import derived_id
 from crewlet.turns.contract.outcomes import Unusable, errors_in, reason_of
 from crewlet.turns.contract.step import BegunStep, Steps, Undo, current_step, step_key
-from crewlet.turns.contract.turn import Outcome
+from crewlet.turns.contract.turn import Defer, Misconfigured, Nak, Outcome, Unavailable
 from crewlet.turns.contract.waits import ConsultRefused, OpenWait, Waiting, WaitRequest, wait_run_id
 from crewlet.turns.durable.journal import Journal, event_key
 from crewlet.turns.durable.passed import PassedErrors
@@ -71,6 +71,7 @@ class AttemptSteps(Steps):
         self._undoable: set[str] = set()  # the idempotency keys of the steps with `undo=`
         self._open: dict[str, OpenWait] = {}  # the waits that lack their value, by name
         self._one_ended = asyncio.Event()
+        self._has_run_a_step = False
         self._has_ended = False
 
     async def begin(self, name: str, event: str, undo: Undo | None = None) -> BegunStep:
@@ -146,6 +147,7 @@ class AttemptSteps(Steps):
         return next(one for one in self._events if task in self._tasks_by_event[one.id])
 
     def _run(self, step: BegunStep, report: str) -> BegunStep:
+        self._has_run_a_step = True
         self._running[step.key] = self.journal.clock.monotonic()
         self._pausing.enter()
         self._context.report(step.key, report)
@@ -265,6 +267,22 @@ class AttemptSteps(Steps):
         if refusal := next((one for one in errors_in(error) if type(one) is ConsultRefused), None):
             return Unusable(reason_of(str(refusal)))
         return await self._errors.left_with(error)
+
+    def explained(self, outcome: Outcome) -> Outcome:
+        """Name the step in a failure that may only follow from its stored error.
+
+        A handler that returns `Unavailable` for that error would hold its seat for ever, and the
+        reason would blame a service that no attempt has called.
+        """
+        if self._has_run_a_step or not self._errors.replayed:
+            return outcome
+        if not isinstance(outcome, Nak | Defer | Unavailable | Misconfigured):
+            return outcome
+        reason = (
+            f"the step {self._errors.replayed[-1]!r} does not run again, because the handler went "
+            f"on after its error (retry inside the step's function): {outcome.reason}"
+        )
+        return msgspec.structs.replace(outcome, reason=reason_of(reason))
 
     def close(self) -> None:
         """Free what the attempt holds. It may be called in place of `end`, or after it."""

@@ -82,6 +82,8 @@ class PassedErrors:
     """The errors of one attempt. Methods raise the failures of the `journal`."""
 
     def __init__(self, journal: Journal) -> None:
+        self.replayed: list[str] = []
+        """The names of the steps whose stored errors this attempt has got."""
         self._journal = journal
         self._received: list[_Received] = []
         self._finished: set[str] = set()
@@ -212,6 +214,7 @@ class PassedErrors:
                 await asyncio.get_running_loop().create_future()  # until it is cancelled again
             else:
                 await self._let_others_replay()
+                self.replayed.append(name)
                 raise self._rebuilt(name, stored.error)
         except StepFailed:
             raise

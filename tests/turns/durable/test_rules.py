@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from crewlet import Node, Suspend
+from crewlet import Nak, Node, Suspend
 from crewlet.agents.tools.toolbox import Toolbox
 from crewlet.broker.coordination.unreadable import still_unreadable
 from crewlet.company import parse_company
@@ -408,5 +408,22 @@ def test_the_error_of_a_task_that_is_awaited_after_other_steps_is_retried():
     async def test(shop):
         assert await shop.far.request("dev", "x") == "done"
         assert shop.calls == {"mail": 2, "pay": 1}
+
+    play(handler, test)
+
+
+@pytest.mark.certifies(4371)
+def test_a_failure_that_is_returned_for_a_stored_error_names_the_step():
+    async def handler(shop, turn):
+        try:
+            return await turn.step("card", failing_once(shop, "card", OSError("down")))
+        except OSError:
+            await turn.step("tell", shop.effect("tell"))
+            return Nak("the bank is down", retry=turn.attempt == 1)
+
+    async def test(shop):
+        with pytest.raises(TaskFailed, match=r"the step 'card' does not run again.*bank is down"):
+            await shop.far.request("dev", "x")
+        assert shop.calls == {"card": 1, "tell": 1}
 
     play(handler, test)
