@@ -501,6 +501,7 @@ def killed_at(number, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(1200)  # it starts a node some hundred times
 @pytest.mark.parametrize("every", [23, pytest.param(1, marks=pytest.mark.long)])
 @pytest.mark.certifies(3382)
 def test_an_erasure_outlasts_a_kill_at_each_write(every, monkeypatch):
