@@ -16,7 +16,7 @@ from crewlet.company.problems import FileRefused, Location, Problem, Report
 from crewlet.company.reader import SectionReader, SectionValues
 from crewlet.company.references import Reference, references
 from crewlet.company.sections.directory import Directory
-from crewlet.company.sections.seats import assign_units, build_units
+from crewlet.company.sections.seats import add_seats, build_units
 from crewlet.company.yaml import (
     LIBYAML_ABOVE,
     Table,
@@ -143,7 +143,7 @@ def _collector_paused() -> Iterator[None]:
 def _build(record: SectionValues, directory: Directory) -> Company:
     """Build a company from the readable values. It is valid only if the report has no errors."""
     report = directory.report
-    assign_units(record, record.line("name"), directory)
+    add_seats(record, record.line("name"), directory)
     if not directory.placed and not report:
         report.add(
             record.location, "", "the company has no roles; write `roles:` here or in a unit"
