@@ -258,7 +258,7 @@ class ClusterMember(Struct, frozen=True):
     leaf_secret: str = ""
 
     def __repr__(self) -> str:
-        return f"Membership(server={self.server!r})"
+        return f"ClusterMember(server={self.server!r})"
 
     @property
     def routed(self) -> bool:

@@ -115,7 +115,7 @@ class ServerSpec(Struct, frozen=True):
     leaf: LeafLink | None = None
 
     def __repr__(self) -> str:
-        return f"Plan(member={self.member!r}, leaf={self.leaf!r})"
+        return f"ServerSpec(member={self.member!r}, leaf={self.leaf!r})"
 
     @property
     def host(self) -> str:
