@@ -1,7 +1,6 @@
 """A support desk on a node's own process: `kill -9`, commands, both clients and a backup."""
 
 import json
-import sqlite3
 import subprocess
 import sys
 from collections import Counter
@@ -12,6 +11,7 @@ import pytest
 
 from crewlet import Client
 from crewlet.errors import NodeRefused, TaskFailed
+from crewlet.storage import sqlite
 from crewlet.storage.event_store.copies import RECORD_FOLDER
 from tests.client.nodes import OnNewLoops, Served
 from tests.end_to_end.harness import until
@@ -213,7 +213,7 @@ def test_a_task_that_a_crash_has_kept_from_the_record_makes_only_its_own_page_pa
     (lost,) = client.history("dev", "ada").exchanges
     desk.node.kill()
     for file in (desk.socket / RECORD_FOLDER).glob("*.db"):
-        with closing(sqlite3.connect(file)) as db, db:
+        with closing(sqlite.open_writer(file)) as db, db:
             db.execute("DELETE FROM event WHERE id = ?", (lost.event_id,))
     desk.start()
     until(lambda: client.history("dev", "bob").complete, why="the node has refilled its record")
