@@ -47,7 +47,7 @@ ACTIONS = {
 }
 """The other operations of a story, each with what it means for the seat's turn or chat."""
 
-WITH_OWN_STEP = ("send", "run.answer", "state.write", "work.[ncs]*", "workspace.*")
+WITH_OWN_STEP = ("send", "run.answer", "state.write", "work.[ncsp]*", "workspace.*")
 NOT_PLAYED = (
     # They run the fleet, or change the company.
     *("apply", "company.edit", "drain", "node.*", "tell", "trace.*", "backup*", "retention.*"),
@@ -55,7 +55,6 @@ NOT_PLAYED = (
     *("seat.delete", "seat.retire", "secret.*", "token.*", "dashboard", "invite", "alarms.*"),
     # They act on what these stories lack.
     *("dlq.*", "run.*", "task.*", "tools.*", "webhook.test", "schedule.run", "lesson.*", "skill.*"),
-    "work.purge",
 )
 
 TOOLS = {
@@ -216,7 +215,11 @@ class Moves:
     def _closes(self):
         fields = {"state": self.pick("dropped", "dropped", "done")}
         fields |= self.maybe(3, comment=self.words())
-        self._play("set", self.person(), self.item(), **fields)
+        by, key = self.person(), self.item()
+        self._play("set", by, key, **fields)
+        is_idle = not (self._history.is_open(key) or self._history.work[key].pushed)
+        if is_idle and not (self._has_plans or self._world.forge) and self.one_in(3):
+            self._play("purge", by, key)
 
     def _blocks(self):
         by, key = self.person(), self.item()

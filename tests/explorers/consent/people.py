@@ -58,6 +58,15 @@ class People(Observer):
     def set(self, by, key, **fields):
         self._write(by, "work.set", fields.get("comment", ""), key=key, **fields)
 
+    def purge(self, by, key):
+        """It deletes texts, and ends no objection. The node may ask about more than before."""
+        if self._do(by, "work.purge", key=key):
+            self.history.erase(key)
+            for other in self.history.items:
+                self.history.act("", "brake", other, certain=False)
+                self.history.disturb(other)
+        self.wait()
+
     def comment(self, by, key, text, automerge=False):
         if text == APPROVE:
             self._look_at_item(by, key)

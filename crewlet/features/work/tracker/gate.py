@@ -6,10 +6,13 @@ says which seats can write a plan, and which people can accept one.
 """
 
 from abc import ABC, abstractmethod
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from actors.admin import Caller
 from crewlet.turns.contract.turn import Turn
+
+if TYPE_CHECKING:
+    from crewlet.features.work.tracker.results import Detail
 
 UNFINISHED: Final = ("todo", "doing")
 
@@ -47,6 +50,9 @@ class StateGate(ABC):
 
         The item may have had that state already.
         """
+
+    async def before_purge(self, item: Detail) -> None:  # noqa: B027 - it may hold no work
+        """Keep what must outlast the item. Raises LogRefusal and StoreUnavailable."""
 
     async def purged(self, item_id: str) -> None:  # noqa: B027 - a gate may store nothing
         """Delete what is stored about the item."""

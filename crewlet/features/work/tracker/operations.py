@@ -413,6 +413,10 @@ async def purge(access: LogAccess, args: Purge) -> Written:
         with suppress(Rejected):  # the write says why
             await attachments.purge(access, args)
     item = await read_item(access.service, args.key)
+    gates = [one for one in access.provided if isinstance(one, StateGate)]
+    if item is not None:
+        for gate in gates:
+            await gate.before_purge(item)
     try:
         written = await access.write(PURGE_ITEM, args)
     except Rejected as refusal:
@@ -421,8 +425,7 @@ async def purge(access: LogAccess, args: Purge) -> Written:
         raise
     if item is not None and written.outcome != "unknown":
         await _erase_conversations(access, set(item.all_keys))  # each key has had its own
-    for gate in (one for one in access.provided if isinstance(one, StateGate)):
-        if item is not None and written.outcome != "unknown":
+        for gate in gates:
             await gate.purged(item.id)
     return written
 

@@ -15,6 +15,7 @@ from crewlet.features.approvals.grammar import named_keys, read_comment, refused
 from crewlet.features.landing.checks.lineage.ancestors import AncestorItem
 from crewlet.features.landing.checks.machine.acts import Act, Effect
 from crewlet.features.landing.checks.machine.consent import Blocker
+from crewlet.features.landing.checks.machine.landing import NEVER
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.work.tracker import eligibility, fields, plans
 from crewlet.features.work.tracker.eligibility import STOPPED
@@ -131,6 +132,28 @@ def undos_around(ancestor: AncestorItem, known: Collection[str], company: Compan
     for undo, where in undos:
         if undo is not None:
             yield replace(act_of(undo, _described(undo), company), where=where)
+
+
+def lost_with(id: str, key: str, ancestor: AncestorItem, company: Company) -> list[Act]:
+    """Return the drops, undos and lifted blockers that the ancestor has only through one item."""
+
+    def others(parts: Sequence[Part]) -> tuple[Part, ...]:
+        return tuple(one for one in parts if one.id != id)
+
+    def acts_on(one: AncestorItem) -> list[Act]:
+        return [*drops_on(one, company), *undos_around(one, (), company)]
+
+    item = ancestor.item
+    blockers = tuple(replace(x, parts=others(x.parts)) for x in item.blockers if x.key != key)
+    left = acts_on(
+        replace(ancestor, item=replace(item, blockers=blockers, parts=others(item.parts)))
+    )
+    lost = [one for one in acts_on(ancestor) if one not in left]
+    for blocker in (one for one in item.blockers if one.key == key):
+        alone = replace(ancestor, item=replace(item, blockers=(blocker,)))
+        if (lifting := _act_that_lifted(blocker)) and any(lifted_blockers([alone], company, NEVER)):
+            lost.append(act_of(lifting, "", company))
+    return lost
 
 
 def of_mention(mention: Mention, company: Company, approvers: Collection[str]) -> Act | None:

@@ -63,6 +63,7 @@ _WITHOUT_TEXT: Final = {
     "run.stop": "(stopped a run)",
     "task.erase": "(erased the conversation)",
     "turn.stop": "(stopped a turn)",
+    "work.purge": "(dropped, refused or undid a part or a blocker that is now purged)",
     "workspace.automerge": "(turned automerge off)",
     "workspace.refuse": "(said no)",
 }
@@ -258,12 +259,27 @@ class LineageReader:
             for one in acts
         ]
 
-    async def _mentions_of(self, id: str, key: str, *, with_own: bool = False) -> list[Act]:
+    async def acts_lost_with(self, id: str, key: str, ancestor: AncestorItem) -> list[Act]:
+        """Return the acts on the item `id` that hold the ancestor's work, as rows without text."""
+        mentions = await self._mentions_of(ancestor.item.id, ancestor.item.key, only_on=id)
+        acts = items.lost_with(id, key, ancestor, self._company)
+        for part in (one for one in ancestor.item.parts if one.id == id):
+            acts += [*items.closing_of(part, self._company), *await self._refusals(part)]
+        named = (
+            Act(effect=x.effect, by=x.by, at=x.at, position=x.position, operation="mention")
+            for x in mentions
+        )
+        others = (Act(effect="words", by=x.by, at=x.at, operation="work.purge") for x in acts)
+        return [*named, *others]
+
+    async def _mentions_of(
+        self, id: str, key: str, *, with_own: bool = False, only_on: str = ""
+    ) -> list[Act]:
         """Return the texts on other items that name this one. `with_own` adds its own refusals."""
         acts = []
         for mention in self._reads.mentions.get(id, ()):
             act = items.of_mention(mention, self._company, self._approvers)
-            if act is None or not (mention.names or with_own):
+            if act is None or not (mention.names or with_own) or only_on not in ("", mention.id):
                 continue
             where = f"on {mention.key}"
             recorded = (await self._act_log(ON_ITEMS, key_of(mention.id), where)).acts

@@ -111,6 +111,11 @@ class ClaimGate(StateGate):
         left = [one.branch for one in work if one.merges and one.is_unmerged]
         return sentences.closed_unmerged(key, left) if left else ""
 
+    async def before_purge(self, item: Detail) -> None:
+        from crewlet.features.landing.checks.lineage.purge import keep_objections  # slow to import
+
+        await keep_objections(self._host, item.id, item.key)
+
     async def purged(self, item_id: str) -> None:
         await LandingStore(self._host.store).purge(item_id)
 
