@@ -378,3 +378,32 @@ def test_the_plan_of_an_issue_is_accepted_there_by_its_id_and_only_then_is_worke
         story.post("ada", GOAL, "issue", f"crewlet approve {story.waiting_plans()[GOAL]['id']}")
         story.settle()
         assert not story.waiting_plans() and story.is_merged(GOAL)
+
+
+@pytest.mark.certifies(4383)
+def test_a_refusal_of_the_goal_outlasts_the_answers_to_a_later_plan(story):
+    proposed(story, parts=1)
+    story.answer_plan("ada", GOAL)
+    story.answers("lead")
+    story.comment("ada", GOAL, "crewlet refuse")
+    story.call("dev", "work_create", title="More", parent=GOAL, assignee="dev")
+    story.answers("lead")
+    story.answers("dev")
+    story.wait(5)
+    story.answer_plan("ada", GOAL, "no: Make it smaller")
+    says(story, "lead", "It is smaller now.")
+    story.answer_plan("ada", GOAL)
+    assert outcome(story, OTHER) == "asks"
+
+
+@pytest.mark.certifies(4383)
+def test_a_plans_automerge_ends_no_words_on_the_other_goal_of_a_part():
+    with Story("ask") as story:
+        story.file("ada", assignee="lead", plan=True)
+        story.file("ada", assignee="bob")
+        story.file("ada", parent=PART)
+        story.comment("ada", PART, "Merge nothing of this before Friday")
+        story.call("lead", "work_update", key=OTHER, assignee="dev")
+        says(story, "lead", "One step.")
+        story.answer_plan("ada", GOAL, automerge=True)
+        assert outcome(story, OTHER) == "asks"

@@ -19,10 +19,14 @@ async def finish(host: Host, run: Run, giver: Giver | None) -> str:
     items = [await read_item(host.state_logs, one.key) for one in proposal.items]
     if any(one and one.plan and one.plan.waits for one in items):
         return "the plan has changed meanwhile, or the yes is not stored yet; see `crewlet review`"
+    goal = await read_item(host.state_logs, proposal.key)
     for item in filter(None, items if giver else ()):
-        # The goal's `automerge` does not cover a part beside it. A hold on that part stays.
+        # The goal's `automerge` does not cover a part beside it. A hold on that part stays, and so
+        # does one that the goal's work does not share, as on another goal above the part.
         consent = await consent_on(host, item)
-        is_held = any(one.ancestor == name_of_item(item.id) for one in consent.objections)
+        shared = consent.lineage.with_ancestors(name_of_item(goal.id)) if goal else set()
+        shared.discard(name_of_item(item.id))
+        is_held = any(one.ancestor not in shared for one in consent.objections)
         if giver and not (consent.automerge or is_held):
             await consents_among(host.provided()).automerge_item(item.key, giver)
     source = merge_states_among(host.provided())

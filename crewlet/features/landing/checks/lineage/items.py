@@ -74,13 +74,16 @@ def changes_on(ancestor: AncestorItem, company: Company) -> Iterator[Act]:
 def is_plan_feedback(act: Act, ancestor: AncestorItem) -> bool:
     """Whether the act has changed or answered the item's plan while that waited.
 
-    The comment `crewlet refuse` has done so if its writer's next step was that answer.
+    The comment `crewlet refuse` has done so if its writer's next step was that answer, and the plan
+    has not changed in between. Otherwise the comment has refused a merge.
     """
     if (act.effect, act.field) != ("no", "comment"):
         return bool(act.field) and act.position in ancestor.item.plan_edits
     changes = (one.act for one in ancestor.item.changes if one.act.by == act.by)
     step = next((one for one in changes if one.position > act.position), None)
-    return step is not None and step.field == plans.PLAN and step.new in plans.NOES
+    if step is None or step.field != plans.PLAN or step.new not in plans.NOES:
+        return False
+    return not any(act.position < one < step.position for one in ancestor.item.plan_steps)
 
 
 def comment_on_other_item(

@@ -144,6 +144,7 @@ class TracedItem(Struct, frozen=True, kw_only=True):
     - `yeses` are the positions of the comments that the node has taken as a yes to its parts.
     - `purged_goal` is the key of its goal if that goal was purged, and otherwise ''.
     - `plan_edits` are the positions at which people have changed or answered its plan.
+    - `plan_steps` are those of all steps of its plan, also by agents.
     - `waits_for_plan`: it waits for a plan's yes.
     """
 
@@ -165,6 +166,7 @@ class TracedItem(Struct, frozen=True, kw_only=True):
     yeses: frozenset[int]
     purged_goal: str
     plan_edits: frozenset[int]
+    plan_steps: frozenset[int]
     waits_for_plan: bool
 
 
@@ -351,6 +353,7 @@ def _read_item(tables: Tables, item: Item, parts: _Parts) -> TracedItem:
         yeses=frozenset(int(turn.removeprefix(GOAL_YES)) for (turn,) in notes),
         purged_goal=purged_goal,
         plan_edits=frozenset(one.position for one in steps if not one.turn),
+        plan_steps=frozenset(one.position for one in steps),
         waits_for_plan=bool(plan and item.open) and plans.waits(tables, item),
     )
 
