@@ -16,7 +16,8 @@ class Agents(Observer):
         request.reply.set_result(step)
         self.wait(0.01)
         later = self.world.requests.get(seat)
-        return later.asked.results[-1] if later and later.turn == request.turn else ""
+        results = later.asked.results if later and later.turn == request.turn else ()
+        return results[-1] if results else ""  # a note continues a turn that has made no call
 
     def call(self, seat, tool, /, **arguments):
         if not (request := self.world.requests.get(seat)):

@@ -5,18 +5,21 @@ work merge.
 """
 
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import partial
 
 from msgspec.structs import replace
 
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.common.task_status import Kept
 from crewlet.common.wording import argument
 from crewlet.features.landing.checks.machine.landing import Landing, Post, Wake
 from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, conversation_key
 from crewlet.features.landing.checks.storage.landings import BY_BRANCH, BY_ITEM, MERGED, table_of
 from crewlet.framework.erasure import Eraser
 from crewlet.framework.feature import Host
-from crewlet.storage.event_store.scope import Scope
+from crewlet.storage.event_store.scope import Part, Scope
 
 
 class LandingEraser(Eraser):
@@ -27,25 +30,27 @@ class LandingEraser(Eraser):
         self._store = host.store
         self._controllers = controllers
 
+    async def find(self, scope: Scope) -> Iterable[Part]:
+        """Return the notes to the conversation's turns. Requests quote them as they do messages."""
+        found: list[Part] = []
+        for handle, name in scope.of("log") if self._host.company().has_merges else ():
+            with suppress(UnreadableRow):
+                row = await IN_CONVERSATIONS.get(self._store, conversation_key(handle, name))
+                notes = (x for x in (row.acts if row else ()) if x.operation and x.at <= scope.at)
+                found += (Part("message", handle, one.event_id) for one in notes)
+        return found
+
     async def kept(self, scope: Scope) -> Iterable[Kept]:
         from crewlet.features.landing.checks.lineage.quoted import items_quoting  # slow to import
 
-        everyone = await BY_BRANCH.values(self._store)
-        landings = [landing for landing in everyone if _has_worked_on(scope, landing)]
+        landings = [x for x in await BY_BRANCH.values(self._store) if _has_worked_on(scope, x)]
         kept = [
             Kept(f"the commits of {landing.branch} in {landing.repo}")
             for landing in landings
             if landing.head
         ]
         if scope.handle:  # without one it is an item's conversation, and not a chat
-            keys = await items_quoting(self._host, scope.handle, scope.conversation)
-            # A message that names an item is quoted there too, wherever its work comes from.
-            naming = (
-                landing
-                for landing in everyone
-                if landing.quoted_objections != without_text(scope, landing).quoted_objections
-            )
-            keys = sorted({*keys, *(key for landing in naming for key in landing.keys)})
+            keys = await items_quoting(self._host, scope.handle, scope.conversation, scope.messages)
             kept += [Kept(f"the item {key}", f"crewlet work purge {argument(key)}") for key in keys]
         return kept
 
