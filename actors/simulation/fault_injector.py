@@ -17,7 +17,9 @@ OPERATOR: Final = "operator"
 class FaultInjector:
     """Injects a fault of the kind `KIND` by calling its method `_KIND`.
 
-    Cuts and outages are counted, so two that overlap end when the later one does.
+    `Decision` says what its `x` and `text` are for each kind, and `NodeLink` what the flags of
+    `host.line` do. Cuts and outages are counted, so two that overlap end when the later one
+    does.
     """
 
     def __init__(self, fleet: Fleet, workload: Workload) -> None:
@@ -27,20 +29,20 @@ class FaultInjector:
         self._cuts: dict[tuple[int, str], int] = {}
         self._outages = 0
         self._holds: dict[tuple[str, str], Host] = {}
-        self.healed = False
+        self.healed = False  # `heal` has ended the faults; only a drill may inject one now
 
     def begin(self, decisions: Iterable[Decision]) -> None:
         """Schedule the decisions, with times counted from now."""
-        self._next(iter(decisions), self.world.now)
+        self._schedule_next(iter(decisions), self.world.now)
 
-    def _next(self, left: Iterator[Decision], begun: float) -> None:
+    def _schedule_next(self, left: Iterator[Decision], begun: float) -> None:
         decision = next(left, None)
         if decision is not None:
-            self.world.call_at(begun + decision.t, self._one, decision, left, begun)
+            self.world.call_at(begun + decision.t, self._inject_and_go_on, decision, left, begun)
 
-    def _one(self, decision: Decision, left: Iterator[Decision], begun: float) -> None:
+    def _inject_and_go_on(self, decision: Decision, left: Iterator[Decision], begun: float) -> None:
         self.befall(decision)
-        self._next(left, begun)
+        self._schedule_next(left, begun)
 
     def befall(self, decision: Decision) -> None:
         """Inject the fault now."""
@@ -142,7 +144,7 @@ class FaultInjector:
     def _broker_restart(self, decision: Decision) -> None:
         """The broker stops answering, restarts on its storage, and all clients reconnect."""
         self._note(decision)
-        self._silence()
+        self._begin_outage()
         self.fleet.site.down(down=True)
         self._later(decision.length_s, self._restarted)
 
@@ -152,7 +154,7 @@ class FaultInjector:
         self.fleet.history.add("fault", code="broker_back")
         self.fleet.site.restart()
         self.fleet.site.down(down=False)
-        self._answer()
+        self._end_outage()
 
     def _leader_loss(self, decision: Decision) -> None:
         """Writes time out with an unknown result, while the old leader still answers reads."""
@@ -160,21 +162,21 @@ class FaultInjector:
         for host in self.fleet.hosts:
             host.line.old = host.index == decision.node or self.fleet.chance.random() < 0.3
         self.fleet.site.old_leader(on=True)
-        self._silence()
+        self._begin_outage()
         self._later(decision.length_s, self._elected)
 
     def _elected(self) -> None:
         self.fleet.history.add("fault", code="leader_back")
         self.fleet.site.old_leader(on=False)
-        self._answer()
+        self._end_outage()
 
-    def _silence(self) -> None:
+    def _begin_outage(self) -> None:
         self._outages += 1
         for host in self.fleet.hosts:
             host.line.mute = True
         self.workload.broker_answers = False
 
-    def _answer(self) -> None:
+    def _end_outage(self) -> None:
         """End one outage. The broker answers again after the last one."""
         self._outages = max(0, self._outages - 1)
         if self._outages:
@@ -240,24 +242,25 @@ class FaultInjector:
         if host is None or (seat, name) in self._holds:
             return
         self._holds[seat, name] = host
-        host.run(partial(self._signal, host, seat, name, on, "hold"))
+        host.run(partial(self._signal, host, seat, name, on, record_as="hold"))
         self._later(decision.length_s, partial(self._off, host, host.inc, seat, name, off))
 
     def _off(self, host: Host, inc: int, seat: str, name: str, off: signals.Brake) -> None:
+        """End a hold or a quiesce. A node that has restarted since has lost it already."""
         if self._holds.pop((seat, name), None) is None:
             return
         self.fleet.history.add("lift", node=host.name, inc=inc, seat=seat, code=name)
         if host.inc == inc:
-            host.run(partial(self._signal, host, seat, name, off, ""))
+            host.run(partial(self._signal, host, seat, name, off, record_as=""))
 
     async def _signal(
-        self, host: Host, seat: str, name: str, signal: signals.Brake, kind: str
+        self, host: Host, seat: str, name: str, signal: signals.Brake, *, record_as: str
     ) -> None:
-        """Apply the signal to the seat's inbox. Unless `kind` is empty, record it as that kind."""
+        """Apply the signal to the seat's inbox. Record it as the kind `record_as`, if given."""
         assert host.runtime is not None
         answer = await host.runtime.brake(seat, INBOX, signal)
-        if answer is not None and kind and (seat, name) in self._holds:
-            host.note(kind, seat=seat, code=name)
+        if answer is not None and record_as and (seat, name) in self._holds:
+            host.note(record_as, seat=seat, code=name)
 
     def _move(self, decision: Decision) -> None:
         seat = self._seat(decision)
@@ -265,9 +268,9 @@ class FaultInjector:
         to = self._host(decision)
         if host is not None and host is not to and to.works:
             self._note(decision)
-            host.run(partial(self._moved, host, seat, to.name))
+            host.run(partial(self._request_move, host, seat, to.name))
 
-    async def _moved(self, host: Host, seat: str, to: str) -> None:
+    async def _request_move(self, host: Host, seat: str, to: str) -> None:
         assert host.runtime is not None
         await host.runtime.move(seat, to)
 
@@ -290,7 +293,7 @@ class FaultInjector:
             self._outages = 1
             self.fleet.site.down(down=False)
             self.fleet.site.old_leader(on=False)
-            self._answer()
+            self._end_outage()
 
     def _heal_host(self, host: Host) -> None:
         line = host.line

@@ -3,7 +3,7 @@
 Random faults rarely meet a hand-off at the moment that matters, so each seed plays half of these
 cases. They need scripted turns, and do not run with a user's handler.
 
-Each drill names the invariants that it tests (see docs/reference/simulation.md). It records `due`
+Each drill names the invariants that it tests (see docs/internals/simulation.md). It records `due`
 at the point by which its moves must be finished.
 """
 

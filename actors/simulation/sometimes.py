@@ -57,17 +57,17 @@ class Sometimes:
 
     def __init__(self) -> None:
         self.seen = dict.fromkeys(NAMES, 0)
-        self._holder: dict[str, tuple[str, bool]] = {}  # by seat: last holder, has it released
-        self._sessions: dict[str, tuple[int, int, bool]] = {}
-        self._running: dict[str, str] = {}
-        self._completed: dict[tuple[str, str], str] = {}
-        self._resumed: dict[str, float] = {}
-        self._stopped: dict[str, float] = {}
-        self._held: dict[str, None] = {}
-        self._back: tuple[str, float] = ("", -1.0)  # the seat and time of the last requeue
-        self._out = 0  # deliveries in flight
+        self._owner: dict[str, tuple[str, bool]] = {}  # by seat: last holder, has it released
+        self._sessions: dict[str, tuple[int, int, bool]] = {}  # by node: `inc`, epoch, is it over
+        self._running: dict[str, str] = {}  # by process and seat, joined: the conversation
+        self._completed: dict[tuple[str, str], str] = {}  # the process, until it sends the ack
+        self._resumed_at: dict[str, float] = {}
+        self._paused_at: dict[str, float] = {}
+        self._on_hold: dict[str, None] = {}
+        self._last_requeue: tuple[str, float] = ("", -1.0)  # the seat and time of the last requeue
+        self._in_flight = 0  # deliveries in flight
         self._from_the_dead: set[str] = set()  # seats that were taken over without a release
-        self._counts: dict[tuple[str, int], int] = {}
+        self._counts: dict[tuple[str, int], int] = {}  # delivery counts by seat and position
 
     def listen(self, history: History) -> None:
         for name in dir(self):
@@ -80,30 +80,31 @@ class Sometimes:
     # -- ownership ------------------------------------------------------------------------
 
     def on_session(self, record: Record) -> None:
-        inc, epoch, _over = self._sessions.get(record.node, (record.inc, record.dc, True))
-        if inc == record.inc and epoch != record.dc:
+        new_epoch = record.dc
+        inc, epoch, _over = self._sessions.get(record.node, (record.inc, new_epoch, True))
+        if inc == record.inc and epoch != new_epoch:
             self.saw("session_lapsed_and_begun_anew")
-        elif epoch != record.dc and record.code == "heir":
+        elif epoch != new_epoch and record.code == "heir":
             self.saw("session_ended_by_an_heir")
-        self._sessions[record.node] = record.inc, record.dc, False
+        self._sessions[record.node] = record.inc, new_epoch, False
 
     def on_session_over(self, record: Record) -> None:
         if record.code == "peer":
             self.saw("session_ended_by_a_peer")
 
     def on_grant(self, record: Record) -> None:
-        holder, free = self._holder.get(record.seat, ("", True))
+        holder, free = self._owner.get(record.seat, ("", True))
         if holder and holder != who(record):
             self.saw("seat_handed_over" if free else "seat_taken_from_the_dead")
-            if record.seat in self._held:
+            if record.seat in self._on_hold:
                 self.saw("held_seat_changed_hands")
         (self._from_the_dead.discard if free else self._from_the_dead.add)(record.seat)
-        self._held.pop(record.seat, None)
-        self._holder[record.seat] = who(record), False
+        self._on_hold.pop(record.seat, None)
+        self._owner[record.seat] = who(record), False
 
     def on_release(self, record: Record) -> None:
-        holder, _ = self._holder.get(record.seat, (who(record), False))
-        self._holder[record.seat] = holder, True
+        holder, _ = self._owner.get(record.seat, (who(record), False))
+        self._owner[record.seat] = holder, True
 
     def on_note(self, record: Record) -> None:
         if record.code in self.seen:
@@ -113,7 +114,8 @@ class Sometimes:
 
     def on_turn_start(self, record: Record) -> None:
         self._running[who(record) + record.seat] = record.key
-        if self._resumed.get(record.node) == record.sent:
+        allowed_at = record.sent
+        if self._resumed_at.get(record.node) == allowed_at:
             self.saw("stopped_between_check_and_start")
 
     def on_turn_end(self, record: Record) -> None:
@@ -126,7 +128,7 @@ class Sometimes:
 
     def on_complete_rejected(self, record: Record) -> None:
         self.saw("completion_fenced")
-        if record.node in self._resumed:
+        if record.node in self._resumed_at:
             self.saw("completion_fenced_after_a_stop")
 
     def on_complete_dup(self, record: Record) -> None:
@@ -142,7 +144,7 @@ class Sometimes:
             self.saw("published_twice")
 
     def on_deliver(self, record: Record) -> None:
-        self._out += 1
+        self._in_flight += 1
         address = record.seat, record.seq
         if record.seat in self._from_the_dead and self._counts.get(address) == record.dc:
             self.saw("uncounted_after_a_crash")
@@ -155,19 +157,20 @@ class Sometimes:
             self.saw("last_delivery")
 
     def on_ack(self, record: Record) -> None:
-        self._out = max(0, self._out - 1)
+        self._in_flight = max(0, self._in_flight - 1)
         self._completed.pop((record.seat, record.msg), None)
 
     def on_nak(self, record: Record) -> None:
-        self._out = max(0, self._out - 1)
-        if record.sent >= 0.1:
+        self._in_flight = max(0, self._in_flight - 1)
+        backoff_s = record.sent
+        if backoff_s >= 0.1:
             self.saw("backoff_doubled")
 
     def on_defer(self, record: Record) -> None:
-        self._out = max(0, self._out - 1)
-        if self._back == (record.seat, record.t):
+        self._in_flight = max(0, self._in_flight - 1)
+        if self._last_requeue == (record.seat, record.t):
             self.saw("several_handed_back_at_once")
-        self._back = record.seat, record.t
+        self._last_requeue = record.seat, record.t
 
     def on_dlq(self, record: Record) -> None:
         self.saw("dead_letter")
@@ -179,7 +182,7 @@ class Sometimes:
     def on_purge(self, record: Record) -> None:
         if record.code == LOST:
             self.saw("purge_lost")
-        elif self._holder.get(record.seat, ("", True))[0] != who(record):
+        elif self._owner.get(record.seat, ("", True))[0] != who(record):
             self.saw("purged_by_a_former_owner")
         self._counts.pop((record.seat, record.seq), None)
 
@@ -187,28 +190,29 @@ class Sometimes:
 
     def on_hold(self, record: Record) -> None:
         self.saw("seat_held_by_an_operator")
-        self._held[record.seat] = None
+        self._on_hold[record.seat] = None
 
     def on_lift(self, record: Record) -> None:
-        self._held.pop(record.seat, None)
+        self._on_hold.pop(record.seat, None)
 
     def on_fault(self, record: Record) -> None:
         match record.code:
             case "crash":
                 self._on_crash(who(record))
             case "pause":
-                self._stopped[record.node] = record.t
-                if record.sent > 20.0:
+                self._paused_at[record.node] = record.t
+                length_s = record.sent
+                if length_s > 20.0:
                     self.saw("stopped_longer_than_a_ttl")
             case "resume":
-                self._resumed[record.node] = record.t
-                if any(h == who(record) for h, _ in self._holder.values()):
+                self._resumed_at[record.node] = record.t
+                if any(h == who(record) for h, _ in self._owner.values()):
                     return
-                if record.t - self._stopped.get(record.node, record.t) > 20.0:
+                if record.t - self._paused_at.get(record.node, record.t) > 20.0:
                     self.saw("resumed_as_a_zombie")
             case "cut":
                 self.saw("node_cut_off")
-            case "broker_restart" if self._out:
+            case "broker_restart" if self._in_flight:
                 self.saw("broker_restarted_with_mail_out")
             case "leader_loss" if self._running:
                 self.saw("leader_lost_with_turns_running")

@@ -1,4 +1,4 @@
-"""Checkers for the promises of docs/reference/simulation.md, one family in each file."""
+"""Checkers for the promises of docs/internals/simulation.md, one family in each file."""
 
 from collections.abc import Sequence
 

@@ -1,6 +1,8 @@
 """One conversation's backlog keeps its order, fills no memory and hides no other.
 
-These are the invariants S34, S35 and L13 of docs/reference/simulation.md.
+- S34: an owner fetches the new messages of a conversation in their order.
+- S35: a consumer has at most MOST_WAITING waiting messages of one conversation.
+- L13: behind a backlog, another conversation that has a free slot starts within MOST_TURNS turns.
 """
 
 from collections import Counter

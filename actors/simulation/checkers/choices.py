@@ -1,6 +1,11 @@
 """Checks which turn a consumer starts next, if it has fetched more messages than it can run.
 
-These are the invariants S5, S11, S17, L5 and L6 of docs/reference/simulation.md for that case.
+- S5: a turn starts only if a slot is free and its conversation has no other turn.
+- S11: a delivery goes uncounted exactly if it was chosen for no turn.
+- S17: the oldest conversation that may start goes first, counting head starts.
+- L5: no later batch passes a conversation that is due, and no slot stays unused.
+- L6: a failed conversation does not run again before those that waited for it.
+
 Turns that were chosen in order may start in any order, because their reads of the ledger race.
 So this checker reads the choices themselves, which `actors.simulation.choices` records.
 """

@@ -1,4 +1,13 @@
-"""What a hand-off does to a running turn, and where the seat goes: S28, S29, L9 and L10."""
+"""Checks what a hand-off does to a running turn, and where the seat goes.
+
+- S28: a seat is released only after its turn has ended. A turn is cancelled ("cut") only if its
+  node's session has ended, or a drain has timed out.
+- S29: a turn has stopped before its seat is granted again. A paused node stops it when it resumes.
+- L9: a moved seat goes to the node that was named last, and stays there.
+- L10: a node that leaves ends its session in time.
+
+Each method `on_KIND` gets the history's records of that kind.
+"""
 
 from typing import Final
 
@@ -22,7 +31,7 @@ class _Process(Struct):
 
     turns: dict[tuple[str, int, str], bool] = field(default_factory=dict)
     confirmed: float = NEVER
-    leaving: float = float("inf")
+    leaving: float = float("inf")  # when its drain began
     paused: bool = False
     resumed: float = NEVER
 
@@ -37,12 +46,12 @@ class Handoffs(Checker):
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
         self._processes: dict[str, _Process] = {}
-        self._calm = False
+        self._calm = False  # the random faults have ended
         self._wiped = NEVER
-        self._unknown_until = NEVER
+        self._unknown_until = NEVER  # until then, a node may not know that the leases were deleted
         self._grants: dict[str, Record] = {}
-        self._moves: dict[str, str] = {}
-        self._stopping: dict[str, None] = {}
+        self._moves: dict[str, str] = {}  # by seat: the node to which a drill has moved it
+        self._stopping: dict[str, None] = {}  # nodes that must still end their session
 
     def is_running(self, seat: str) -> bool:
         """Whether a living process runs a turn of the seat."""
@@ -88,10 +97,11 @@ class Handoffs(Checker):
 
     def on_turn_end(self, record: Record) -> None:
         process = self._process(record)
-        outrun = process.turns.pop((record.seat, record.fence, self.turn_name(record)), False)
+        turn = record.seat, record.fence, self.turn_name(record)
+        was_granted_again = process.turns.pop(turn, False)
         if not self.rules.scripted or self._is_excused(process, record.t):
             return
-        if outrun:
+        if was_granted_again:
             self.fail("S29", f"{who(record)} went on with a turn of {record.seat} after a pause")
         elif record.code == "cut" and not self._may_cut(process, record.t):
             self.fail("S28", f"{who(record)} cut a turn of {record.seat} under a valid session")
@@ -107,12 +117,13 @@ class Handoffs(Checker):
     def on_release(self, record: Record) -> None:
         """Fail if the seat is released during its turn, unless the drain's time has run out."""
         process = self._process(record)
-        held = record.seat, self._grants.get(record.seat, record).fence
-        running = any((seat, fence) == held for seat, fence, _ in process.turns)
+        grant = record.seat, self._grants.get(record.seat, record).fence
+        running = any((seat, fence) == grant for seat, fence, _ in process.turns)
         if running and not self._has_drained(process, record.t):
             self.fail("S28", f"{who(record)} released {record.seat} during its turn")
 
     def on_grant(self, record: Record) -> None:
+        """Fail if the seat has a running turn. If that is excused, check the turn at its end."""
         for name, process in self._processes.items():
             for turn in [turn for turn in process.turns if turn[0] == record.seat]:
                 if self.rules.scripted and not self._is_excused(process, record.t):

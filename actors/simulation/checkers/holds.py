@@ -1,4 +1,4 @@
-"""Checks that a held or quiesced seat fetches nothing (S19 in docs/reference/simulation.md)."""
+"""Checks that a held or quiesced seat fetches nothing (S19 in docs/internals/simulation.md)."""
 
 from typing import Final
 

@@ -1,7 +1,14 @@
-"""Checks what must happen after the faults have ended: L1 to L4, L7 and L8.
+"""Checks what must happen after the faults have ended.
 
-docs/reference/simulation.md defines these invariants. The drills (a lost leader, a lifted hold, a
-node that leaves, a kill) run one after the other, and each sets a deadline here.
+- L1: messages in flight on a killed node are delivered again within a TTL and a second.
+- L2: a released seat runs a turn on another node within `Rules.graceful_s`.
+- L3: an idle owner fetches a waiting message within `Rules.fetch_s`.
+- L4: at the end, no message is left in the mailbox of a seat that is not on hold.
+- L7: a short loss of the broker's leader moves no seat.
+- L8: a seat fetches within `Rules.lift_s` after its hold is lifted.
+
+The drills (a lost leader, a lifted hold, a node that leaves, a kill) run one after the other, and
+each sets a deadline here. Each method `on_KIND` gets the history's records of that kind.
 """
 
 from collections.abc import Mapping
@@ -49,16 +56,17 @@ class Liveness(Checker):
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
-        self.calm: float | None = None
+        self.calm: float | None = None  # when the faults ended
         self.excuses: set[tuple[str, int]] = set()
-        self.graceful: list[float] = []
-        self.takeovers: list[float] = []
-        self._excused = 0
+        self.graceful: list[float] = []  # seconds from a release to the next turn
+        self.takeovers: list[float] = []  # seconds from a kill to the next delivery
+        self._lost_purges = 0
         self._awaited: dict[tuple[str, str], ExpectedEvent] = {}
         self._holders: dict[str, _Holder] = {}
         self._waiting: dict[str, set[int]] = {}
-        self._released: dict[str, float] = {}
-        self._stored: dict[tuple[str, str], float] = {}
+        # By seat, in the drill `leave`: when it was released, and infinity before that.
+        self._released_at: dict[str, float] = {}
+        self._stored_at: dict[tuple[str, str], float] = {}  # by seat and message id
         self._steady = False  # during the drill of a lost leader, when no seat may move
 
     def in_flight(self, seat: str) -> bool:
@@ -84,8 +92,8 @@ class Liveness(Checker):
 
     def on_release(self, record: Record) -> None:
         self._holder(record).holds.add("released")
-        if record.seat in self._released:
-            self._released[record.seat] = record.t
+        if record.seat in self._released_at:
+            self._released_at[record.seat] = record.t
 
     def on_hold(self, record: Record) -> None:
         self._holder(record).holds.add(record.code)
@@ -96,14 +104,15 @@ class Liveness(Checker):
     # -- messages -------------------------------------------------------------------------
 
     def on_pub_ack(self, record: Record) -> None:
-        if not record.code:
+        if not record.code:  # it is no duplicate
             self._waiting.setdefault(record.seat, set()).add(record.seq)
         if self.calm is not None:
-            self._stored.setdefault((record.seat, record.msg), record.t)
+            self._stored_at.setdefault((record.seat, record.msg), record.t)
 
     def on_inherit(self, record: Record) -> None:
         if record.code != REQUEUED:
-            self._holder(record).not_before[record.seq] = record.t + record.sent
+            backoff_s = record.sent
+            self._holder(record).not_before[record.seq] = record.t + backoff_s
 
     def on_deliver(self, record: Record) -> None:
         holder = self._holder(record)
@@ -117,17 +126,19 @@ class Liveness(Checker):
         self._happened("lifted", record)
 
     def on_ack(self, record: Record) -> None:
-        self._rest(record, float("inf"))
+        self._note_verdict(record, float("inf"))
 
     on_dlq = on_ack
 
     def on_nak(self, record: Record) -> None:
-        self._rest(record, record.t + record.sent)
+        backoff_s = record.sent
+        self._note_verdict(record, record.t + backoff_s)
 
     def on_defer(self, record: Record) -> None:
-        self._rest(record, record.t)
+        self._note_verdict(record, record.t)
 
-    def _rest(self, record: Record, until: float) -> None:
+    def _note_verdict(self, record: Record, until: float) -> None:
+        """Take the message out of flight. It need not be fetched again before `until`."""
         holder = self._holder(record)
         holder.in_flight.discard(record.seq)
         holder.not_before[record.seq] = until
@@ -139,7 +150,7 @@ class Liveness(Checker):
         self._waiting.get(record.seat, set()).discard(record.seq)
         if record.code == LOST:
             self.excuses.add((record.seat, record.seq))
-            self._excused += 1
+            self._lost_purges += 1
         else:
             self.excuses.discard((record.seat, record.seq))
 
@@ -148,12 +159,12 @@ class Liveness(Checker):
 
     def on_turn_letter(self, record: Record) -> None:
         """Times the first turn after a release, if its message was waiting by then."""
-        released = self._released.get(record.seat)
+        released = self._released_at.get(record.seat)
         if released is None or released > record.t:
             return
-        del self._released[record.seat]
+        del self._released_at[record.seat]
         took_s = record.t - released
-        if self._stored.get((record.seat, record.msg), 0.0) > released:
+        if self._stored_at.get((record.seat, record.msg), 0.0) > released:
             return
         self.graceful.append(took_s)
         if took_s > self.rules.graceful_s + SLACK_S:
@@ -183,7 +194,7 @@ class Liveness(Checker):
                 until = record.t + self.rules.lift_s + SLACK_S
                 self._await("lifted", "L8", record, until)
             case "leave":
-                self._released[record.seat] = float("inf")
+                self._released_at[record.seat] = float("inf")
             case "leader_loss" | "leader_back":
                 self._steady = record.code == "leader_loss"
 
@@ -208,9 +219,9 @@ class Liveness(Checker):
             if now > awaited.until:
                 del self._awaited[key]
                 self.fail(awaited.invariant, awaited.text)
-        settled = self.calm is not None and now >= self.calm + self.rules.lost_s
+        has_recovered = self.calm is not None and now >= self.calm + self.rules.lost_s
         for seat, holder in self._holders.items():
-            checked = settled and not self._steady and alive.get(holder.process)
+            checked = has_recovered and not self._steady and alive.get(holder.process)
             seq = self._first_neglected(seat, holder, now) if checked else None
             if seq is None:
                 holder.idle_since = None
@@ -239,4 +250,4 @@ class Liveness(Checker):
         delivery, in seconds, and the number of messages whose purge was lost."""
         measured = {"graceful": self.graceful, "takeover": self.takeovers}
         figures = {name: max(times) for name, times in measured.items() if times}
-        return {**figures, "excused": float(self._excused)}
+        return {**figures, "excused": float(self._lost_purges)}

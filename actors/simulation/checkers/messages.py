@@ -1,6 +1,15 @@
-"""Checks what becomes of a message and of its mailbox: S6 to S10, S15, S20 and S25.
+"""Checks what becomes of a message and of its mailbox.
 
-docs/reference/simulation.md defines these invariants.
+- S6: a stored message is completed, still stored, a dead letter, or deleted with its mailbox.
+- S7: a message is settled only if it is completed or a dead letter, and is not fetched after that.
+- S8: a publish is refused if and only if the seat has no mailbox.
+- S9: a message is completed once.
+- S10: a message that the ledger of completions has gets no further turn.
+- S15: a message keeps its position (`seq`).
+- S20: ensuring or releasing a mailbox keeps its messages.
+- S25: only settled messages are purged.
+
+Each method `on_KIND` gets the history's records of that kind.
 """
 
 from msgspec import Struct
@@ -25,39 +34,41 @@ class Messages(Checker):
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
-        self._at: dict[tuple[str, int], Message] = {}
-        self._seq: dict[tuple[str, str], int] = {}
+        self._at: dict[tuple[str, int], Message] = {}  # by seat and position
+        self._seq: dict[tuple[str, str], int] = {}  # by seat and message id
         self._mailboxes: dict[str, None] = {}
         self._destroyed: dict[tuple[str, int], None] = {}
-        self._asked: dict[tuple[str, str], float] = {}
+        # These three are by process and seat.
+        self._ledger_read_at: dict[tuple[str, str], float] = {}
         self._opened: dict[tuple[str, str], float] = {}
         self._acked: dict[tuple[str, str], set[int]] = {}
-        self._holds: dict[str, int] = {}  # how many messages each mailbox should have
-        self._restarted = -1.0
+        self._counts: dict[str, int] = {}  # how many messages each mailbox should have
+        self._broker_restarted_at = -1.0
 
     # -- mailboxes ------------------------------------------------------------------------
 
     def on_ensure(self, record: Record) -> None:
         """Ensuring a mailbox keeps its messages."""
         self._mailboxes[record.seat] = None
-        self._compare(record, "was ensured")
+        self._check_count(record, "was ensured")
 
     def on_detach(self, record: Record) -> None:
         """Releasing a mailbox keeps its messages."""
-        self._compare(record, f"was released by {who(record)}")
+        self._check_count(record, f"was released by {who(record)}")
 
     def on_delete(self, record: Record) -> None:
-        self._compare(record, "was deleted")
-        self._holds.pop(record.seat, None)
+        self._check_count(record, "was deleted")
+        self._counts.pop(record.seat, None)
         self._mailboxes.pop(record.seat, None)
         for seat, seq in [address for address in self._at if address[0] == record.seat]:
             del self._at[seat, seq]
             self._destroyed[seat, seq] = None
 
-    def _compare(self, record: Record, how: str) -> None:
-        known = self._holds.get(record.seat, 0)
-        if record.pos != known:
-            self.fail("S20", f"{record.seat} {how}, and holds {record.pos} messages, not {known}")
+    def _check_count(self, record: Record, how: str) -> None:
+        known = self._counts.get(record.seat, 0)
+        found = record.pos
+        if found != known:
+            self.fail("S20", f"{record.seat} {how}, and holds {found} messages, not {known}")
 
     # -- published ------------------------------------------------------------------------
 
@@ -66,7 +77,7 @@ class Messages(Checker):
             self.fail("S8", f"{record.msg} was accepted for {record.seat}, which has no mailbox")
             return
         if (record.seat, record.seq) not in self._at:
-            self._stored(record)
+            self._register(record)
 
     def on_pub_none(self, record: Record) -> None:
         if record.seat in self._mailboxes:
@@ -75,6 +86,7 @@ class Messages(Checker):
     # -- handed out -----------------------------------------------------------------------
 
     def on_reclaim(self, record: Record) -> None:
+        """A new owner has opened the mailbox."""
         self._opened[who(record), record.seat] = record.t
         self._acked.pop((who(record), record.seat), None)
 
@@ -92,10 +104,10 @@ class Messages(Checker):
         """Return the record's message. Register it if it is stored but not confirmed yet."""
         address = record.seat, record.seq
         if address not in self._at:
-            self._stored(record)
+            self._register(record)
         return self._at[address]
 
-    def _stored(self, record: Record) -> None:
+    def _register(self, record: Record) -> None:
         """Register a stored message, and fail if its id was stored before.
 
         One exception is allowed: a restarted broker forgets the ids of purged messages, so such a
@@ -103,30 +115,34 @@ class Messages(Checker):
         """
         name = record.seat, record.msg
         message = self._at[record.seat, record.seq] = Message(record.msg)
-        self._holds[record.seat] = self._holds.get(record.seat, 0) + 1
+        self._counts[record.seat] = self._counts.get(record.seat, 0) + 1
         known = self._seq.get(name)
         before = None if known is None else self._at.get((record.seat, known))
         if before is not None:
             message.worked = before.worked
-            if before.gone is None or before.gone > self._restarted:
+            if before.gone is None or before.gone > self._broker_restarted_at:
                 self.fail("S15", f"{record.msg} of {record.seat} is at {known} and {record.seq}")
         self._seq[name] = record.seq
 
     def on_fault(self, record: Record) -> None:
         if record.code == "broker_back":
-            self._restarted = record.t
+            self._broker_restarted_at = record.t
 
     # -- worked ---------------------------------------------------------------------------
 
     def on_turn_start(self, record: Record) -> None:
-        self._asked[who(record), record.seat] = record.sent
+        self._ledger_read_at[who(record), record.seat] = record.sent
 
     def on_turn_letter(self, record: Record) -> None:
+        """Fail if a message of a turn was completed before that turn read the ledger.
+
+        If that read timed out (code `unread`), the node could not know.
+        """
         message = self._at.get((record.seat, record.seq))
         if message is None:
             return
-        asked = self._asked.get((who(record), record.seat), 0.0)
-        if message.worked is not None and message.worked < asked and record.code != "unread":
+        read_at = self._ledger_read_at.get((who(record), record.seat), 0.0)
+        if message.worked is not None and message.worked < read_at and record.code != "unread":
             self.fail("S10", f"{who(record)} works {record.msg}, which the ledger had")
 
     def on_complete_ok(self, record: Record) -> None:
@@ -154,11 +170,11 @@ class Messages(Checker):
         if message.settled is None:
             self.fail("S25", f"{who(record)} purged {message.msg}, which was not settled")
         if record.code != LOST:
-            self._holds[record.seat] -= 1
+            self._counts[record.seat] -= 1
             message.gone = record.t
 
     def on_purge_undone(self, record: Record) -> None:
-        self._holds[record.seat] += 1
+        self._counts[record.seat] += 1
         self._message(record).gone = None
 
     def _by_id(self, record: Record) -> Message | None:

@@ -1,7 +1,15 @@
 """Checks what becomes of a task that a caller delays, cancels or lets expire.
 
-These are the invariants S30 to S33, L11 and L12 of docs/reference/simulation.md. A record's `t` is
-the simulation's true time. Its `sent` is read from a node's wall clock, and those clocks differ.
+- S30: a task has one result. It ends as cancelled only after a cancel, and as expired only after
+  its time and without a start.
+- S31: a task that was cancelled or has expired never starts.
+- S32: a delayed task starts only once a node's clock shows its time, and not after it is done.
+- S33: each finished turn is reflected on, and no other.
+- L11: each task that is due or cancelled gets its result.
+- L12: without faults, a task that is due on all clocks reaches its seat within OFFER_S.
+
+Each method `on_KIND` gets the history's records of that kind. A record's `t` is the simulation's
+true time. Its `sent` is read from a node's wall clock, and those clocks differ.
 """
 
 from typing import Final
@@ -33,7 +41,7 @@ class _Task(Struct):
     - `offered`: when each process last got the task.
     - `in_time`: whether some process got it before its expiry.
     - `cancelled`: when a cancel was confirmed.
-    - `ended`: when its `result` was stored.
+    - `result`: its outcome, with the answer or the reason. `ended` is when that was stored.
     - `overdue`: since when it should have been offered.
     """
 
@@ -80,7 +88,7 @@ class TimedTasks(Checker):
     def on_task_sent(self, record: Record) -> None:
         task = self._tasks.setdefault(record.msg, _Task())
         task.due.append(record.sent)
-        task.expires_s = record.pos or INF
+        task.expires_s = record.pos or INF  # counted from the due time
 
     def on_task_cancel(self, record: Record) -> None:
         task = self._tasks[record.msg]
@@ -106,7 +114,7 @@ class TimedTasks(Checker):
         offered = task.offered[who(record)]
         if task.cancelled < offered:
             self.fail("S31", f"{starts}, which was cancelled")
-        elif task.result is None or record.code == "unread":
+        elif task.result is None or record.code == "unread":  # the ledger could not be read
             return
         elif task.result[0] != DONE:
             self.fail("S31", f"{starts}, which has ended: {task.result[1]}")
