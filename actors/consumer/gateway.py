@@ -199,7 +199,7 @@ class _RecallAgain(Struct, frozen=True):
 
 
 class Gateway(Actor):
-    """The node's only gateway. Each attachment gets a ticket that is never used again."""
+    """The node's only gateway. Each attachment gets an id that is never used again."""
 
     def __init__(self, broker: LeasingBroker) -> None:
         super().__init__()
@@ -224,7 +224,7 @@ class Gateway(Actor):
         }
 
     def _live(self, attachment_id: int) -> AttachmentEntry | None:
-        """Return the ticket's attachment, unless it is still attaching or being released."""
+        """Return the attachment, unless it is still attaching or being released."""
         entry = self._attached.get(attachment_id)
         live = entry is not None and entry.attachment is not None and not entry.releasing
         return entry if live else None

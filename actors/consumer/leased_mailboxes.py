@@ -1,4 +1,9 @@
-"""The leased mailboxes of one client (`actors.consumer.leased_mailbox`)."""
+"""Keeps the leased mailboxes of one broker client, and passes each call to the right one.
+
+The owner of a seat reads such a mailbox straight from the broker's log; `LeasedMailbox` does that
+for one. This file creates and forgets them. It also runs turns that have crashed the process
+repeatedly one at a time, across all mailboxes.
+"""
 
 import asyncio
 import itertools
@@ -47,28 +52,28 @@ class LeasedMailboxes:
         self._last_isolated: LeasedMailbox | None = None
 
     def get(self, mailbox: Mailbox) -> LeasedMailbox | None:
-        consumer = self._boxes.get(mailbox.topic)
-        return consumer if consumer is not None and consumer.mailbox == mailbox else None
+        box = self._boxes.get(mailbox.topic)
+        return box if box is not None and box.mailbox == mailbox else None
 
     # -- called by the log --------------------------------------------------------------
 
     def on_message(self, topic: str) -> None:
         """A message was announced on the topic."""
-        if (consumer := self._boxes.get(topic)) is not None:
-            consumer.wake()
+        if (box := self._boxes.get(topic)) is not None:
+            box.wake()
 
     def on_published(self, topic: str, message: StoredMessage, previous: int) -> None:
         """This client has stored a message that is announced: see `LeasedMailbox.offer`."""
-        if (consumer := self._boxes.get(topic)) is not None:
-            consumer.offer(message, previous)
+        if (box := self._boxes.get(topic)) is not None:
+            box.offer(message, previous)
 
     def on_deleted(self, topic: str) -> None:
         """The mailbox of the topic was deleted; it may have been made again since."""
-        if (consumer := self._boxes.get(topic)) is not None:
-            consumer.reader.doubt()
-            consumer.wake()
-            if not consumer.attachments:  # kept only for a running turn, whose messages are gone
-                self._discard(consumer)
+        if (box := self._boxes.get(topic)) is not None:
+            box.reader.doubt()
+            box.wake()
+            if not box.attachments:  # kept only for a running turn, whose messages are gone
+                self._discard(box)
 
     def on_reset(self) -> None:
         """The log lost messages or was made again, so its positions name other messages now."""
@@ -85,22 +90,21 @@ class LeasedMailboxes:
     async def attach(self, mailbox: Mailbox, epoch: int) -> LeasedAttachment:
         if not await self._broker.exists(mailbox):
             raise NoMailbox(f"the mailbox {mailbox} does not exist: ensure it first")
-        if (consumer := self._boxes.get(mailbox.topic)) is not None and consumer.epoch != epoch:
-            await consumer.flush()
-        consumer = self._boxes.get(mailbox.topic)
-        if (
-            consumer is not None and consumer.epoch != epoch
-        ):  # another node may have owned it in between
-            self._discard(consumer)
-            consumer = None
-        if consumer is None:
+        if (box := self._boxes.get(mailbox.topic)) is not None and box.epoch != epoch:
+            await box.flush()
+        box = self._boxes.get(mailbox.topic)
+        if box is not None and box.epoch != epoch:
+            # Another node may have owned it in between.
+            self._discard(box)
+            box = None
+        if box is None:
             generation = next(self._generations)
-            consumer = LeasedMailbox(
+            box = LeasedMailbox(
                 self._broker, mailbox, epoch, generation, self._drop_if_idle, self._removers
             )
-            self._boxes[mailbox.topic] = consumer
-        attachment = LeasedAttachment(consumer)
-        consumer.attachments.append(attachment)
+            self._boxes[mailbox.topic] = box
+        attachment = LeasedAttachment(box)
+        box.attachments.append(attachment)
         return attachment
 
     async def fetch(self, attachment: LeasedAttachment, most: int, wait_s: float) -> list[Delivery]:
@@ -197,12 +201,10 @@ class LeasedMailboxes:
         now = asyncio.get_running_loop().time()
         touched: dict[LeasedMailbox, bool] = {}
         for delivery, verdict in verdicts:
-            consumer = self._boxes.get(delivery.mailbox.topic)
-            if consumer is not None and consumer.delivered(delivery):
-                consumer.apply(delivery, verdict, now)
-                touched[consumer] = touched.get(consumer, False) or isinstance(
-                    verdict, Retry | Requeue
-                )
+            box = self._boxes.get(delivery.mailbox.topic)
+            if box is not None and box.delivered(delivery):
+                box.apply(delivery, verdict, now)
+                touched[box] = touched.get(box, False) or isinstance(verdict, Retry | Requeue)
         self._end_isolation()
         return touched
 

@@ -1,7 +1,12 @@
 """Reads the next messages of a leased mailbox from the broker's log, whose replicas may be stale.
 
 The broker announces the position of a mailbox's newest message, so an idle owner need not poll.
-`actors.machines.backlogs` explains skipped conversations.
+
+The reader scans the log from the cursor of its `MailboxOrder`, which decides what is handed out.
+Before that, it loads the previous owner's record of settled messages and attempts.
+
+A consumer that has enough messages of one conversation has the reader skip it. The skipped messages
+form that conversation's backlog, and are read again when the consumer wants them.
 """
 
 import asyncio
@@ -65,9 +70,12 @@ class LeasedReader:
         """Forget all positions. Call it also before the first read."""
         self.order = order
         self.opened = False
+        # A message that this client has published itself, and so need not read back.
         self.offered: StoredMessage | None = None
-        self._knows_record = False
-        self._inherited = 0  # messages up to here were stored before the first read
+        self._knows_record = False  # the previous owner's record is loaded
+        # Messages up to here may be deleted already, so only the leader is trusted with them. At
+        # first these are the ones that were stored before the first read; see also `_scan_again`.
+        self._inherited = 0
         self._opened_at = 0  # the end of the log at the first read, announced or not
         self._checked = 0  # no read finds an unread message up to here
         self._recheck_at: float | None = None
@@ -178,7 +186,7 @@ class LeasedReader:
         size = 0
         while self.order.ready < most and size < MAX_FETCH_BYTES:
             has_unread = self._has_unread()
-            from_backlogs = max(1, most - has_unread)
+            from_backlogs = max(1, most - has_unread)  # the bool counts as 0 or 1
             after = self.order.backlogs.wanted_after
             if after is not None and self.order.ready < from_backlogs:
                 page = await self._reread(after, from_backlogs)
@@ -217,7 +225,8 @@ class LeasedReader:
         self._on_read()
 
     async def _scan(self, most: int) -> Sequence[StoredMessage]:
-        """Read the next unread messages, until `most` are ready. Returns the current ones."""
+        """Read the next unread messages, until `most` are ready. Returns those that are
+        surely not deleted."""
         after = self.order.cursor
         known = max(self._broker.announced(self.mailbox), self._inherited)
         page, current = await self._next_page(after, most)
@@ -289,12 +298,12 @@ class LeasedReader:
         if not self.order.is_waiting(position):
             return None
         page = await self._page(position - 1, 1, leader=True)
-        if not page:
+        if not page:  # a stale server, or a deleted message: only a later scan can tell
             self._scan_again()
             self.order.not_found(position)
         elif page[0].position == position:
             return page[0]
-        else:
+        else:  # the leader has a later message and not this one
             self.order.deleted(position, page[0].position)
         return None
 
