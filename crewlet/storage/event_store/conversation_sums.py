@@ -3,6 +3,9 @@
 A turn belongs to the conversation of its start. Its other events may name none, and may lie in the
 file of another day, so they are found by the turn's id. A day's file only grows, so the sums of a
 long conversation are kept, and the next read adds only the new rows.
+
+`no` numbers the rows of a day's file, and `at` is a row's time in microseconds. No row before the
+time `floor` is counted.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -75,12 +78,13 @@ class FailuresAndSpend(Struct, frozen=True):
 class ConversationSums:
     """The sums of the turns whose starts meet a filter. One thread uses it at a time.
 
-    An update calls `add_starts` for each stored day, then `others_in` for each, and then `finish`.
-    If it is interrupted, the next update goes on with the starts that are left.
+    An update calls `add_starts` for each stored day, which finds the turns. It then calls
+    `uncounted_in` for each day, and passes the results to `finish`. If it is interrupted, the next
+    update goes on with the starts that are left.
     """
 
     def __init__(self, wanted: Filter, floor: int) -> None:
-        self.key = replace(wanted, since=None)
+        self.key = replace(wanted, since=None)  # in the cache; `move_to` changes the beginning
         self.heads: dict[int, Cursor] = {}  # by day, the last row that was searched for starts
         self._since, until = span_of(wanted, None, floor)
         self._floor = floor
@@ -92,7 +96,7 @@ class ConversationSums:
         )
         self._values = where.values | {"until": until.microseconds}
         self._counted: dict[int, Cursor] = {}  # the heads at the last `finish`
-        self._turns: set[str] = set()
+        self._turns: set[str] = set()  # the turns at the last `finish`
         self._new: set[str] = set()  # the turns that were found since
         self._first_runs: set[str] = set()  # the turns that have a start which is no resumption
         self._seats: set[str] = set()
@@ -105,7 +109,10 @@ class ConversationSums:
         return len(self._turns) + len(self._new)
 
     def move_to(self, wanted: Filter, floor: int) -> bool:
-        """Let the period begin later. Return False if that would change what is counted."""
+        """Let the period begin later.
+
+        Return False if that would change what is counted. The sums are then of no further use.
+        """
         since, _ = span_of(wanted, None, floor)
         fits = (
             self._since <= since <= self._first_start and self._floor <= floor <= self._totals.first
@@ -133,7 +140,7 @@ class ConversationSums:
         self.heads[day] = last
         return True
 
-    def others_in(self, db: apsw.Connection, day: int) -> list[FailuresAndSpend]:
+    def uncounted_in(self, db: apsw.Connection, day: int) -> list[FailuresAndSpend]:
         """Return the failures and spend in a day's file that are not counted yet.
 
         Those are all rows of the newly found turns, and the new rows of the turns known before.
@@ -162,9 +169,9 @@ class ConversationSums:
         spend = total(_fields_of(body).spend for (body,) in bodies)
         return FailuresAndSpend(len(rows) - len(spent), spend, min(at for _, _, at, _ in rows))
 
-    def finish(self, others: Iterable[FailuresAndSpend]) -> ConversationSubtotal | None:
+    def finish(self, uncounted: Iterable[FailuresAndSpend]) -> ConversationSubtotal | None:
         """Return the sums, or None if no turn has started in the period."""
-        self._totals = sum(others, self._totals)
+        self._totals = sum(uncounted, self._totals)
         self._counted = dict(self.heads)
         self._turns |= self._new
         self._new.clear()

@@ -1,6 +1,11 @@
 """Removes an erased conversation's texts from one day's file of the node's event store.
 
 The events themselves stay, so counts and costs still add up.
+
+A `Scope` has the ids that belong to the conversation: its turns, messages and questions to
+colleagues. A colleague's turn on such a question names the conversation as its root. The events are
+found by the columns of `event`, and by the table `mention`, which indexes the other names in their
+bodies. In the SQL, `+type` keeps SQLite from choosing the index of types.
 """
 
 from typing import Any, Final
@@ -63,7 +68,7 @@ It is filled later than the inserts, which it would slow down. `mentions_read` h
 last event that was indexed.
 """
 
-_UNLISTED: Final = """
+_TO_INDEX: Final = """
 SELECT no, json FROM event NOT INDEXED CROSS JOIN body USING (no)
 WHERE no > :after AND no <= :through AND (
   type = :started AND conversation IS NULL OR type = :delivery AND source = :tracker
@@ -75,7 +80,7 @@ LISTED_AT_ONCE: Final = 5000
 
 
 def list_mentions(db: apsw.Connection) -> bool:
-    """List the next events in the table `mention`. Return whether more follow."""
+    """Add the next events to the index `mention`. Return whether more follow."""
     db.execute(_MENTIONS)
     after = db.execute("SELECT no FROM mentions_read").get or 0
     last = db.execute("SELECT max(no) FROM event").get or 0
@@ -83,7 +88,7 @@ def list_mentions(db: apsw.Connection) -> bool:
         return False
     parameters = {"after": after, "through": through, "started": _STARTED, "tracker": TRACKER}
     parameters |= {"delivery": types.INBOUND_DELIVERY, "outside": _json(_OUTSIDE_TURNS)}
-    found = db.execute(_UNLISTED, parameters | {"of_lessons": _json(_LESSON_EVENTS)}).fetchall()
+    found = db.execute(_TO_INDEX, parameters | {"of_lessons": _json(_LESSON_EVENTS)}).fetchall()
     rows = [
         (number_of(name), no)
         for no, body in found

@@ -2,6 +2,10 @@
 
 Each query opens one day at a time and holds no transaction open. Times are microseconds since 1970,
 a `day` is such a time divided by DAY, and `floor` is the oldest time that a query returns.
+
+Rows are ordered by their `Key`: the time, and then the event's id. So `Key(at, "")` lies below all
+rows of that microsecond. Of a filter's `Conditions`, `indexed` is the SQL that the index answers
+alone, and `rest` needs the rows. Each is empty or ends with AND.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -78,7 +82,7 @@ _MERGED: Final = f"SELECT {_WITH_BODY} {_OF_TYPE}"
 
 
 class Reader:
-    """The queries of one read. `late` returns True once the read's time is up.
+    """The queries of one read. `is_time_up` returns True once the read's time is up.
 
     If a day's file cannot be read, the day and the error go to `report`, and the day is left out.
     """
@@ -236,7 +240,8 @@ class Reader:
     ) -> tuple[list[Key], Key | None]:
         """Return a page of the turns that meet the filter, as `page` does for events.
 
-        A turn's key is the time of its first start event and the turn's id.
+        A turn's key is the time of its first start event and the turn's id. A turn that ran again
+        has several starts, so pages of start events are read until enough first ones are found.
         """
         starts = replace(wanted, type=types.AGENT_TURN_STARTED, category="", failed=False, text="")
         low, high = span_of(wanted, before, floor)
@@ -248,6 +253,7 @@ class Reader:
             rows, stop = self.page(starts, cursor, size, floor)
             keys = {Key(row.key.microseconds, row.turn_id) for row in rows}
             found |= {key for key in self._first_starts(keys, wanted, low) if key < high}
+            # All starts from `edge` on are read. A page may have ended within a microsecond.
             edge = stop and Key(stop.microseconds + bool(stop.id), "")
             complete = sorted((key for key in found if edge is None or key >= edge), reverse=True)
             if len(complete) > limit:
@@ -293,7 +299,7 @@ class Reader:
                 sums = ConversationSums(wanted, floor)  # a day that was counted is gone or replaced
                 readable_days = self._add_starts(sums, days)
             totals = [
-                self._read_day_in_time(day, partial(sums.others_in, day=day))
+                self._read_day_in_time(day, partial(sums.uncounted_in, day=day))
                 for day in readable_days
             ]
         except ReadTooSlow:

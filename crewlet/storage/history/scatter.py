@@ -65,7 +65,7 @@ class Scatter:
         self.days = days
         self.floor = self.instant - days * DAY
         self.replies: dict[str, Reply] = {}
-        self.needs_unretained = False
+        self.needs_unretained = False  # a question was about events that no refill brings back
         self._node_id = own
         self._local = local
         self._send = send

@@ -1,7 +1,18 @@
 """The tables that the state log keeps beside a domain's, and the lookups on them.
 
 A domain is one kind of data on a state log, such as the tracker. Each data node applies the log's
-records to its own SQLite copy.
+records to its own SQLite copy. A record's position is a generation and a sequence.
+
+- `log_checkpoint`: one row, with the last record that the copy has.
+- `log_ledger`: the result of each operation, so that a repeat is not applied again.
+- `log_subjects`, `log_touched`: the last record of each broker subject, and of each path in the
+  domain's data, such as `ENG/ID`. They detect races between writers.
+- `log_deleted`: the subjects that were deleted for good.
+- `log_evictions`: when a node was evicted or readmitted. An evicted node's records are dropped.
+- `log_generations`: where each generation begins, after an operator has recovered the log.
+- `log_retained`, `log_retained_paths`: the records that this node cannot apply yet, such as those
+  of a newer version, and the paths that they may change.
+- `log_wakes`: the notifications for seats that each record has caused.
 """
 
 import hashlib

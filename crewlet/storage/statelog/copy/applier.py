@@ -5,6 +5,10 @@ last record in it. A follower is a subscription that delivers the records after 
 Whenever the follower may be wrong, it is dropped (`doubt`), the log is checked against the copy,
 and a new one starts. `progress.epoch` changes each time, so that late results of the old follower
 are recognised and ignored.
+
+A position is an `Offset`: the log's generation, which rises when an operator recovers the log, and
+a record's sequence. A read appends an empty record (a barrier) to find the log's end. Barriers are
+never committed, so `reached` may be ahead of the checkpoint.
 """
 
 import asyncio
@@ -96,9 +100,9 @@ class Applier:
         self.progress = Progress(topics.state_barrier(domain.name))
         self.listeners: list[Callable[[], None]] = []
         self.check = check
-        self.floor: int | None = 0
-        self.below_floor = False
-        self.truncated = ""
+        self.floor: int | None = 0  # the log may be trimmed below this sequence; None if unknown
+        self.below_floor = False  # the record after the checkpoint is gone from the log
+        self.truncated = ""  # why the log is taken to have lost records that another node has
         self.mode: Mode = "normal"
         self.own_last = 0
         """The sequence of this node's last write."""
@@ -110,7 +114,8 @@ class Applier:
         self._node_id = node_id
         self._clock = clock
         self._position = self.checkpoint.position
-        self._end: transaction.End | None = None
+        self._end: transaction.End | None = None  # saves the next batch from reading it again
+        # Small writes share one commit (the store's `group`). If it fails, the copy is back here.
         self._before_group = self.checkpoint
         store.on_undone = self._on_group_undone
         self._waiters = Waiters()
@@ -120,10 +125,14 @@ class Applier:
         self._task: asyncio.Task[None] | None = None
         self._follower: Follower | None = None
         self._paused = self._loaded = self._has_tried_once = self._stopped = False
-        # Where the log began at the last check, and below which sequence the wakes are deleted.
+        # Where the log began at the last check, and below which sequence the stored notifications
+        # for seats (wakes) are deleted.
         self._checked_first = self._wakes_floor = 0
-        # Each is empty, or says why the copy cannot go on. `_halted`: a gate cannot be read.
+        # Each is empty, or says why the copy cannot go on.
+        # `_wrong_stream`: the broker's log is not the one that the copy was built from.
+        # `_halted`: a record that decides whether later ones count cannot be read.
         # `_foreign`: the log continues another node's copy.
+        # `_problem`: the last error, which is retried. `_corrupt`: the file must be replaced.
         self._wrong_stream = self._halted = self._foreign = self._problem = self._corrupt = ""
         self._logged_problem = ""
         self._failing_since: float | None = None

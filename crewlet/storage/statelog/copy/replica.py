@@ -2,6 +2,12 @@
 
 A domain is one kind of data on a state log, such as the tracker. Each data node applies the log's
 records to its own SQLite copy.
+
+This class joins the parts: the `Applier` follows the log, the `Reader` and the `Writer` serve
+callers, and the `Appender` finds the log's end for them. The copy's checkpoint is its last record.
+
+Old records are trimmed from the log, below a published floor. A `LogKeeper` compares the copy with
+the log and that floor, and reports what it finds through the `set_` methods.
 """
 
 from collections.abc import Awaitable, Callable
@@ -70,7 +76,7 @@ class Replica:
         self.node_id = node_id
         self.check: Callable[[], Awaitable[bool]] = self._is_own_log
         self.unsaved = False
-        """See `Floor.unsaved`."""
+        """Whether some trimmed records are in only one copy, and in no backup."""
         self.chores = chores or Chores(clock)
         self._clock = clock
         self._random = random or SystemRandom()
@@ -184,7 +190,7 @@ class Replica:
         return lambda: listeners.remove(listener) if listener in listeners else None
 
     async def wakes(self, after: Offset, limit: int) -> WakePage:
-        """The wakes of at most `limit` records. Raises ReadRefused if the file cannot be read."""
+        """The notifications for seats of at most `limit` records. Raises ReadRefused."""
         return await self._reader.run(
             lambda tables: schema.wakes(tables, after, limit), light=limit <= 100
         )
@@ -200,7 +206,7 @@ class Replica:
         return int(await self._reader.run(lambda tables: tables.all(sql, values)[0][0], light=True))
 
     async def unreadable(self) -> list[LogEntry]:
-        """The retained records whose envelope cannot be read."""
+        """The records that were kept aside because their envelope cannot be read."""
         return await self._store.read(schema.unreadable)
 
     def set_floor(self, floor: int | None) -> None:

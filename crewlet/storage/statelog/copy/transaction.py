@@ -4,11 +4,16 @@ The domain's rows, the results of the operations and the copy's position change 
 applies no record twice.
 
 A record that this node cannot apply, such as one of a newer version, is retained and tried again
-later. But the applier stops at such a record if it decides whether later ones count, as an eviction
-does.
+later. But the applier stops at such a record if it is a gate: one that decides whether later ones
+count, as the eviction of a node does.
 
-Each operation's result is stored in a ledger, so that a repeat of the operation is recognised.
-verdicts.py explains the verdicts, such as `apply`, `copy` and `raced`.
+Each operation's result is stored in a ledger. A repeat of the operation gets the verdict `copy`,
+and changes nothing. A record's `bases` name the paths that its writer has read, each with the
+`Offset` (generation and sequence) at which it was last touched. If one was touched since, the
+verdict is `raced`, and the writer decides again.
+
+The log has kinds of record of its own (`own_records`), beside the domain's. One evicts a node, one
+voids an operation, and one begins a generation after an operator has recovered the log.
 """
 
 import contextlib
@@ -213,7 +218,7 @@ class BatchApplier:
         if offset is None:
             return False
         if entry.at_us // verdicts.HOUR_US != self._at_us // verdicts.HOUR_US:
-            self._forget(entry.at_us)
+            self._expire_ledger(entry.at_us)
         self._offset = self._on_log[entry.subject] = offset
         self._at_us = entry.at_us
         self._batch.records += 1
@@ -231,7 +236,7 @@ class BatchApplier:
             )
             self._judge(LogEntry(offset[1], subject, body, at_us), offset, is_retry=True)
             self._batch.outcomes.clear()  # their writers have long been answered
-        self._forget(self._at_us)
+        self._expire_ledger(self._at_us)
 
     def finish(self) -> Batch:
         """Store the new checkpoint and offsets, and return what the transaction did."""
@@ -278,7 +283,7 @@ class BatchApplier:
             and own_body.generation > offset[0]
             and verdict != "halt"
         ):
-            if verdict == "apply" and own_body.after == self._offset:
+            if verdict == "apply" and own_body.after == self._offset:  # it continues this copy
                 offset = (own_body.generation, entry.seq)
             else:
                 verdict = "foreign"
@@ -455,7 +460,7 @@ class BatchApplier:
                 (*offset, msgspec.json.encode(body.abandons)),
             )
 
-    def _forget(self, at_us: int) -> None:
+    def _expire_ledger(self, at_us: int) -> None:
         """Delete old results from the ledger, by the log's time and not this node's clock.
 
         Those that a retained record may still be checked against are kept.

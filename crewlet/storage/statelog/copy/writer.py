@@ -52,13 +52,14 @@ _MAX_AGE: Final = timedelta(microseconds=operation_id.MAX_AGE_US)
 class _Call:
     """The state of one call of `write`.
 
+    - `fresh`: the operation id has never been sent before this call.
     - `outcomes` collects what the applier did with records of this operation, from any node.
     - `locked` is the path whose lock the call holds.
     - `unsure` has the message ids that were sent without an answer. While one of them could still
       take effect, the call must not be refused.
     - `caught_up`: the copy has reached the log's end during this call.
     - `confirmed`: a decision to change nothing may be returned to the caller.
-    - `used_up`: another call has voided the operation.
+    - `used_up`: the copy shows that another call has voided the operation.
     - `own_voids` are the outcomes of the void records that this call has appended.
     """
 
@@ -73,7 +74,7 @@ class _Call:
         self.own_voids: list[Outcome] = []
 
     @property
-    def is_closed(self) -> bool:
+    def was_voided_meanwhile(self) -> bool:
         """Whether another call with this operation id has appended a void during this call.
 
         Its caller may have been told that the operation had no effect.
@@ -144,7 +145,14 @@ class Writer:
             self._refuse(Refuse("behind", own_write_missing if health.following else not_following))
 
     async def _decide_and_append(self, call: _Call) -> Written:
-        """Decide and append until the write has an outcome, or CONFLICT_TIMEOUT_S has passed."""
+        """Decide and append until the write has an outcome, or CONFLICT_TIMEOUT_S has passed.
+
+        Each round has one of three decisions:
+
+        - `Written`: an earlier attempt took effect, and this is its result.
+        - `NoChange`: there is nothing to append. That is returned only after `_confirm`.
+        - `Proposal`: a record to append. If it loses a race, the next round decides again.
+        """
         op = call.op
         deadline = self._clock.monotonic() + CONFLICT_TIMEOUT_S
         path, first_decision = self._read(lambda tables: self._begin(tables, call))
@@ -163,12 +171,12 @@ class Writer:
                 self._unlock(call)  # it cannot race
             if isinstance(decision, NoChange):
                 written = await self._confirm(call)
-            elif call.is_closed:
+            elif call.was_voided_meanwhile:
                 return call.unknown
             else:
                 written = await self._append(call, decision)
                 if self._clock.monotonic() >= deadline:
-                    call.confirmed = False
+                    call.confirmed = False  # or the loop would go on past its deadline
             if written is not None:
                 return written
         raise WriteRefused(
@@ -211,6 +219,7 @@ class Writer:
         if not call.caught_up:
             end = await self._appender.barrier()
             if isinstance(end, Refuse):
+                # A barrier is refused with a read's code, which only sometimes fits a write.
                 self._refuse(end if end.code in TWINS else Refuse("behind", end.detail))
             await self._wait_for(end[1])
             call.caught_up = True
@@ -274,7 +283,8 @@ class Writer:
     ) -> int | DecideAfter | None:
         """Send the same bytes until the broker answers, and return their sequence in the log.
 
-        Return DecideAfter if another record won the race, and None if the result is unknown.
+        Return DecideAfter if another record won the race, and None if the result is unknown. The
+        broker stores the record only if its subject's last sequence is `expect`.
         """
         subject = proposal.record.subject
         expect = proposal.expect
@@ -295,7 +305,7 @@ class Writer:
                 )
             except WrongSequence as conflict:
                 step = await self._after_conflict(expect or 0, conflict.last)
-                if isinstance(step, Refuse) and not await self._is_settled():
+                if isinstance(step, Refuse) and not await self._cannot_arrive_later():
                     call.unsure.add(message_id)
                 # The copy has meanwhile handled a record of this operation, so one was stored.
                 if isinstance(step, Refuse) and len(call.outcomes) > outcomes_before:
@@ -342,7 +352,7 @@ class Writer:
             self._applier.doubt()
         return step
 
-    async def _is_settled(self) -> bool:
+    async def _cannot_arrive_later(self) -> bool:
         """Whether a refused append is known not to be on its way into this copy.
 
         That holds once the copy has reached the log's end, or if the log is another one. A deposed

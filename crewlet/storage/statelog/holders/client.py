@@ -1,6 +1,9 @@
 """Sends a read or a write to the other data nodes, least lag first, until one of them answers.
 
 A node without data asks them for every request, and a data node when its own copy refuses.
+
+Each of those nodes holds a copy of the state log, and so is a holder. A holder that refuses for a
+reason of its own, such as lag, is passed over. A refusal that all would give is raised at once.
 """
 
 import asyncio

@@ -73,10 +73,10 @@ class LogKeeper:
         self._beat_due = asyncio.Event()  # set to run a heartbeat at once
         self._needs_adoption = asyncio.Event()  # set while the copy needs an adoption
         self._flushed: Checkpoint | None = None
-        self._unread_since: float | None = None  # since when the floor could not be read
+        self._floor_unreadable_since: float | None = None  # since when the floor could not be read
         self._problem = ""
-        self._had_records = False
-        self._purged = 0
+        self._had_records = False  # this copy, or this node's last report, had a record
+        self._purged = 0  # the sequence of the last record that deleted something for good
         replica.check = self._may_follow
         replica.set_floor(None)
         replica.set_mode(mode)
@@ -178,7 +178,7 @@ class LogKeeper:
             except StoreUnavailable:
                 await self._on_floor_unreadable()
                 raise
-            self._unread_since = None
+            self._floor_unreadable_since = None
             await self._apply_inspection(at, found)
 
     async def _inspect(self) -> tuple[Checkpoint, Inspection]:
@@ -189,11 +189,14 @@ class LogKeeper:
         own_row = next((row for row in rows if row.node == node), None)
         self._had_records |= bool(at.seq or (own_row and own_row.seq))
         if own_row is None or (own_row.generation, own_row.seq) > at.position.offset:
-            # Register before the floor is read: see crewlet.storage.statelog.trim.
+            # Report before the floor is read. The trim does the opposite, so either this node sees
+            # the new floor, or the trim sees this node and keeps its records.
             await self._report()
         peers = [row for row in rows if row.node != node]
         inspection = await inspect_log(self.replica.logs, self.rows, self._domain, at, peers)
         if inspection.verdict.finding == "trimmed" and not self._had_records:
+            # An empty copy cannot replay a log that lacks its start. But if no node ever had a
+            # record, nothing is lost: an append that fails on a full disk also leaves a gap.
             stored, revision = await self.rows.floor(self._domain)
             if is_unused(floor := floor_of(stored, inspection.state.identity), peers):
                 # As with purged barriers, the floor tells every later copy that the gap is no loss.
@@ -223,23 +226,24 @@ class LogKeeper:
         try:
             await self.replica.logs.state(self.replica.domain.stream)
         except LogError:
-            self._unread_since = None
+            self._floor_unreadable_since = None
             return
-        if self._unread_since is None:
-            self._unread_since = self.clock.monotonic()
-        elif self.clock.monotonic() - self._unread_since >= HEARTBEAT_S:
+        if self._floor_unreadable_since is None:
+            self._floor_unreadable_since = self.clock.monotonic()
+        elif self.clock.monotonic() - self._floor_unreadable_since >= HEARTBEAT_S:
             self.replica.set_floor(None)
 
     async def _apply_inspection(self, at: Checkpoint, inspection: Inspection) -> None:
         """Pass an inspection's result to the replica, and start an adoption if it calls for one."""
         replica = self.replica
         verdict = inspection.verdict
+        # An operator has made another node's copy the log's history, so these rows are outdated.
         overtaken = verdict.finding == "re_anchored" and at.seq > 0
         if verdict.action == "wrong_stream" or overtaken:
             await replica.set_wrong_stream(verdict.detail)
-        elif verdict.proven or not at.seq:
+        elif verdict.proven or not at.seq:  # the copy is shown to fit the log, or is empty
             await replica.set_wrong_stream("")
-        else:
+        else:  # this check proves nothing, so what an earlier one found still counts
             verdict = after_finding(
                 replica.checkpoint.wrong_stream, verdict, at.seq, inspection.floor
             )

@@ -1,10 +1,16 @@
 """Recovers a state log that has lost its history, by making one node's copy the new truth.
 
 An operator orders this with `crewlet retention re-anchor`. The log's next generation then begins at
-its end.
+its end. A position is a generation and a sequence, so all new records come after the old ones, also
+if the log's sequences have gone back.
 
-The generation record comes first, the node's own file second and the floor last. If the node dies
-between them, the operator runs the command again.
+There are three steps:
+
+1. Append the record that begins the generation.
+2. Move this node's copy to that record. The other nodes then replace theirs by its snapshot.
+3. Publish that record as the floor, below which the log may be trimmed.
+
+If the node dies between them, the operator runs the command again.
 """
 
 import asyncio
@@ -137,9 +143,8 @@ async def re_anchor(keeper: LogKeeper, agreed: Plan, by: Author) -> Position:
                     f"the copy has moved on to {kept.position}; run the command again"
                 )
             state = await replica.logs.ensure(replica.spec)
-            body = Generation(
-                agreed.generation, NEVER, tuple(range(kept.generation + 1, agreed.generation))
-            )
+            abandoned = tuple(range(kept.generation + 1, agreed.generation))
+            body = Generation(agreed.generation, NEVER, abandoned)
             entry = await _append(keeper, kept.position, body, by)
             await keeper.scratch.run(_rewrite, path, state.identity, entry, body, replica.node_id)
             await keeper.install(path)
