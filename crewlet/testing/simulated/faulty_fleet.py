@@ -1,4 +1,13 @@
-"""Whole nodes on the memory broker, which are killed, drained and cut off as a plan says."""
+"""Whole nodes on the memory broker, which are killed, drained and cut off as a plan says.
+
+A `Decision` of the plan is one of these faults:
+
+- `crash`, `leave`: the busiest node is killed, or drained. A new node takes its place.
+- `failpoint`: a node is killed just before the fleet's `x`-th next fenced write.
+- EACH_STEP: from now on, a node is killed once before each step's value is stored, and once before
+  the end of the turn after that step.
+- `broker_restart`: the broker is down for a while. Any other kind takes the model down.
+"""
 
 import asyncio
 import itertools
@@ -73,9 +82,9 @@ class FaultyFleet:
         self._clients: dict[str, MemoryClient] = {}
         self._ids = (f"n{number}" for number in itertools.count(1))
         self._ending: list[asyncio.Task[None]] = []
-        self._records_to_kill = 0
+        self._writes_until_kill = 0  # fenced writes until a `failpoint`; 0 if none is set
         self._filling = asyncio.Lock()
-        self._cuts_steps = False
+        self._kills_at_steps = False  # EACH_STEP is on
         self._kill_points: set[tuple[str, str, str]] = set()  # where EACH_STEP has killed
         self._last_steps: dict[str, str] = {}  # by seat
         self.killed_at = 0.0
@@ -116,14 +125,14 @@ class FaultyFleet:
         began = self._clock.monotonic()
         for decision in (one for one in decisions if one.kind in FAULTS):
             if decision.kind == EACH_STEP:
-                self._cuts_steps = True
+                self._kills_at_steps = True
                 continue
             await asyncio.sleep(began + decision.t - self._clock.monotonic())
             await self.fill()
             busiest = max(self.nodes, key=lambda id: len(self.nodes[id].turns.all_running()))
             match decision.kind:
                 case "failpoint":
-                    self._records_to_kill = max(1, int(decision.x))
+                    self._writes_until_kill = max(1, int(decision.x))
                 case "crash":
                     self._note("crash", busiest)
                     self._kill(busiest)
@@ -139,7 +148,7 @@ class FaultyFleet:
             await self.fill()
 
     async def calm(self) -> None:
-        self._records_to_kill = 0
+        self._writes_until_kill = 0
         await self.fill()
 
     async def skip(self, seconds: float) -> None:
@@ -158,9 +167,9 @@ class FaultyFleet:
     def _before_record(self, id: str, bucket: Bucket, key: str) -> None:
         if id not in self.nodes:
             return
-        is_due = self._records_to_kill == 1
-        self._records_to_kill = max(0, self._records_to_kill - 1)
-        if is_due or (self._cuts_steps and self._take_kill_point(bucket, key)):
+        is_due = self._writes_until_kill == 1
+        self._writes_until_kill = max(0, self._writes_until_kill - 1)
+        if is_due or (self._kills_at_steps and self._take_kill_point(bucket, key)):
             self.faults[FAULTS["failpoint"]] += 1
             self._history.add("fault", code="crash", node=id, key="before a write")
             self._kill(id)

@@ -1,4 +1,9 @@
-"""The coordination store of one simulated process: each call crosses its connection."""
+"""The coordination store of one simulated process: each call crosses its connection.
+
+`LinkedStore` is the process's end, which the code under test calls. `StoreOffice` is the broker's
+end. It runs each call that arrives, and writes leases and completions into the history that the
+checkers read.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
@@ -64,7 +69,7 @@ class StoreOffice:
         self.watches: list[tuple[MemoryWatch, Callable[[], Sequence[Entry]]]] = []
         self.others: Mapping[str, Callable[[str, Mapping[str, bytes], bool], None]] = {}
         self.unanswered: set[str] = set()
-        self._decided: dict[int, Any] = {}
+        self._decided: dict[int, Any] = {}  # the result or refusal of each write, by its number
 
     async def once[T](self, number: int, serve: Callable[[], Awaitable[T]]) -> T:
         """Apply a write once, and repeat its result for a retry."""
@@ -121,7 +126,8 @@ class StoreOffice:
     def _note_session(self, name: str, row: Row, before: Entry | None, sent: float) -> None:
         """Note a node's session.
 
-        An `is_takeover` takes over another process's, with the same seal.
+        The code is `heir` if it replaces the unreleased session of another process with the same
+        seal, and so the same data folder. Such a process knows that its predecessor is dead.
         """
         if row.released:
             code = "self" if row.owner == self.process else "peer"
@@ -220,7 +226,7 @@ class LinkedStore:
             leases = self._old(LEASES)
             if old is None or leases is None:
                 return await self._office.real.keys(bucket, prefix, fence, most)
-            if all(one.revision < fence.revision for one in leases.values()):
+            if all(one.revision < fence.revision for one in leases.values()):  # older than it
                 return None
             return {key for key in old if key.startswith(prefix)}
 
@@ -250,7 +256,7 @@ class LinkedStore:
             await self._crash_point("before_lease_cas")
         sent = self._connection.world.now
         write = partial(self._office.write, bucket, key, value, revision, sent)
-        written = await self._decided(write)
+        written = await self._write_with_retry(write)
         if is_lease:
             await self._crash_point("after_lease_cas")
             if key.startswith("node.") and key[5:] == self._office.name:
@@ -258,20 +264,20 @@ class LinkedStore:
         return written
 
     async def put(self, bucket: Bucket, key: str, value: bytes) -> int:
-        return await self._decided(partial(self._office.real.put, bucket, key, value))
+        return await self._write_with_retry(partial(self._office.real.put, bucket, key, value))
 
     async def delete(self, bucket: Bucket, key: str) -> None:
-        await self._decided(partial(self._office.real.delete, bucket, key))
+        await self._write_with_retry(partial(self._office.real.delete, bucket, key))
 
     async def record(self, bucket: Bucket, rows: Mapping[str, bytes], fence: Fence) -> None:
         await self._crash_point("before_complete")
         write = (
             self._office.record if bucket is LEDGER else partial(self._office.real.record, bucket)
         )
-        await self._decided(partial(write, dict(rows), fence))
+        await self._write_with_retry(partial(write, dict(rows), fence))
         await self._crash_point("after_complete_before_ack")
 
-    async def _decided[T](self, serve: Callable[[], Awaitable[T]]) -> T:
+    async def _write_with_retry[T](self, serve: Callable[[], Awaitable[T]]) -> T:
         """Send a write, and once more after a timeout. The office applies it only once."""
         self._numbers += 1
         once = partial(self._office.once, self._numbers, serve)
@@ -296,7 +302,7 @@ class LinkedStore:
         self._connection.send(lambda: self._connection.world.create_task(serve()))
         try:
             async with asyncio.timeout(sum(TRIES_S)):
-                await listening.there
+                await listening.initial_rows
         except TimeoutError:
             listening.open = False
             raise _timed_out() from None
@@ -316,8 +322,8 @@ class FaultyWatch:
         self._connection = host.connection
         self._heard = heard
         self.open = True
-        self.begun = False
-        self.there: asyncio.Future[None] = host.connection.process.create_future()
+        self.begun = False  # the existing rows are sent
+        self.initial_rows: asyncio.Future[None] = host.connection.process.create_future()
 
     def on_entry(self, entry: Entry) -> None:
         """Send an entry from the broker's end to the process: late, twice or not at all."""
@@ -333,8 +339,8 @@ class FaultyWatch:
             self._heard(entry)
 
     def ready(self) -> None:
-        if not self.there.done():
-            self.there.set_result(None)
+        if not self.initial_rows.done():
+            self.initial_rows.set_result(None)
 
     async def close(self) -> None:
         self.open = False

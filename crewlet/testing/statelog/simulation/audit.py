@@ -1,4 +1,9 @@
-"""The invariants. Each answer, commit and purge is compared with what the log really holds."""
+"""Checks each answer, commit and purge of a simulated state log against what the log really holds.
+
+`Truth` applies each stored record to a model, which gives a `Version` of the data for each record.
+A restore of the broker takes the log back, so the versions may fork. `truth.head` is the newest
+version of the present log.
+"""
 
 import math
 from collections.abc import Mapping
@@ -36,7 +41,17 @@ INVARIANTS: Final = (
     "progress",
     "crash",
 )
-"""tests/README.md describes each."""
+"""What must hold. This file checks these, and tests/README.md describes all.
+
+- `digest`: nodes at one position have equal rows.
+- `prefix`: a node's rows and answers are those that the log gives at its position.
+- `linearizable`: one order of all writes and linearizable reads explains their results.
+- `session`, `lag`: a read includes the position that it asks for, and keeps its bound on the lag.
+- `applied`, `refused`: a write has the effect, or the lack of one, that its caller was told.
+- `evicted`, `floor`: a node does not answer if it is evicted, or lacks records that were trimmed.
+- `stream`: after a restore, no linearizable read is answered from the lost history.
+- `purge`: a trim stays below its published floor, and passes no node's position and no hold.
+"""
 
 FLOOR_NEWS_S: Final = 60.0
 """How long a node may be unaware of a new floor, below which the log may be purged.
@@ -76,8 +91,10 @@ class Audit:
         self._fail = world.fail
         self._time = world.runtime.time
         self._reads: list[Call] = []
-        self._floors: list[tuple[float, Floor]] = []
+        self._floors: list[tuple[float, Floor]] = []  # each with the time of its publication
+        # By node: when it first reported a position, and the furthest one.
         self._reported: dict[str, tuple[float, int]] = {}
+        # The holds that stop the trim: when each was stored, and its end in microseconds.
         self._holds: dict[str, tuple[float, int]] = {}
 
     def committed(
@@ -88,7 +105,7 @@ class Audit:
         if version is None or version.copy.offset != offset:
             self._fail("prefix", f"{node} is at {offset}, which is not where its record is")
             return
-        if not _holds(version, values, complete=digest is not None):
+        if not _agrees(version, values, complete=digest is not None):
             self._fail("prefix", f"{node} holds {values} at {offset}, not {version.copy.values}")
         elif version.digest is None:
             version.digest = digest
@@ -117,7 +134,7 @@ class Audit:
             if (
                 one.copy.values.get(key) == answer.value
                 if key
-                else _holds(one, answer.value, complete=answer.complete)
+                else _agrees(one, answer.value, complete=answer.complete)
             )
         ]
         if not versions:
@@ -125,13 +142,13 @@ class Audit:
             return
         if all(node in one.copy.evicted for one in versions):
             self._fail("evicted", f"{description}, although it is evicted")
-        floor = asked.min_position
+        least = asked.min_position
         if (
-            floor is not None
-            and offset < floor.offset
-            and not self.truth.is_ambiguous(floor.offset)
+            least is not None
+            and offset < least.offset
+            and not self.truth.is_ambiguous(least.offset)
         ):
-            self._fail("session", f"{description}, but the read had to include {floor.offset}")
+            self._fail("session", f"{description}, but the read had to include {least.offset}")
         if asked.max_lag_seq and (lag is None or lag.records > asked.max_lag_seq):
             self._fail("lag", f"{description}, with {lag} and the bound {asked.max_lag_seq}")
         if answer.level != "consistent_prefix" and answer.lag != lag:
@@ -211,7 +228,7 @@ class Audit:
             self._holds[key] = (now, msgspec.json.decode(value)["until_us"])
 
     def purges(self, below: int, subject: str) -> None:
-        """Check a purge that the broker is about to run."""
+        """Check a purge that the broker is about to run. With a `subject`, it is of barriers."""
         self._world.note("trim.barriers" if subject else "trim.records", "", "below", below)
         floors = [floor for _, floor in self._floors]
         if below > max((one.barriers_below if subject else one.seq for one in floors), default=0):
@@ -267,7 +284,7 @@ def _calls(op: Operation, attempts: list[Attempt], fork_s: float) -> list[Call]:
     calls: list[Call] = []
     for one in attempts:
         outcome = "unknown" if one.ended >= fork_s else _OUTCOMES.get(one.outcome, "refused")
-        if one.ended < fork_s and one.outcome == "used":
+        if one.ended < fork_s and one.outcome == "used":  # its id was voided, so none took effect
             calls.clear()
         if one.ended < fork_s and one.outcome in ("rejected", "unchanged"):
             calls.clear()  # `finish` has checked that no earlier attempt took effect
@@ -289,7 +306,7 @@ def _calls(op: Operation, attempts: list[Attempt], fork_s: float) -> list[Call]:
     return calls
 
 
-def _holds(version: Version, values: Mapping[str, int], *, complete: bool) -> bool:
+def _agrees(version: Version, values: Mapping[str, int], *, complete: bool) -> bool:
     """Whether a copy with these `values` agrees with a version of the log.
 
     In an incomplete copy, each key may still have its value of an earlier version.

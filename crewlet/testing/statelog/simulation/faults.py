@@ -1,6 +1,10 @@
 """Injects the faults that last for a while.
 
 Each kind of fault in `plan.FAULTS` is the name of a method here, which `inject` calls.
+
+The faults hit simulated nodes (`machines`) that each keep a copy of one state log. Most only set a
+field of the `World`, which the nodes' simulated connections obey. A feed is a node's subscription
+to the log, and `audit.truth` has the log's real history.
 """
 
 from collections.abc import Mapping
@@ -50,7 +54,7 @@ class Faults:
     async def leader_change(self, node: str, lasts_s: float) -> None:
         """The node connects to a deposed leader, which answers reads from its own copy."""
         world = self._world
-        forks = self._audit.truth.fork
+        forks = self._audit.truth.fork  # it changes if the broker is restored meanwhile
         old = world.copy_of_log()
         await self._sleep(lasts_s * self._random.choice((0, 0.25)))
         if node in world.old_logs or forks != self._audit.truth.fork:
@@ -100,7 +104,7 @@ class Faults:
         """The process ends between two of its next steps."""
         machine = self._machines[node]
         incarnation = machine.incarnation
-        if incarnation.alive:
+        if incarnation.alive:  # kill it after so many further calls and commits
             self._world.fuses[node] = (self._random.randrange(12), lambda: self.kill(machine))
         await self._sleep(5.0)
         self._world.fuses.pop(node, None)
