@@ -123,6 +123,7 @@ class LayoutReader:
         return [self._value(entry, kind, depth + 1) for entry in self._counted(entries)]
 
     def _object(self, node: Payload, depth: int) -> str:
+        """Return the texts of an object's shown keys, in the order of a chat."""
         kind = fields.short(node, "type")
         if name := _reference(node, kind):
             return name
@@ -130,6 +131,7 @@ class LayoutReader:
         keys.sort(key=lambda key: _ORDER.get(key, 0))
         parts = {key: text for key in keys if (text := self._part(node, key, kind, depth))}
         if not kind and parts.keys() <= {"image_url"}:
+            # An attachment without any text, or with only an image, has a summary in `fallback`.
             parts["fallback"] = self._markup(fields.text(node, "fallback"), kind)
         if kind == "text" and parts.keys() == {"text"}:  # it may be the space between two words
             return _decorated(parts["text"], node, kind)
@@ -225,12 +227,13 @@ def beyond(text: str, layout: str) -> str:
         return ""
     text_phrase = _phrase(text[:MAX_CHARS])
     lines = layout.split("\n")
+    # Find the top lines in the text, one after the other. The first that is missing ends the top.
     at = 0
     for index, line in enumerate(lines):
         phrase = _phrase(line)
         if (at := text_phrase.find(phrase, at)) < 0:
             return "\n".join(one for one in lines[index:] if not one or _phrase(one) != text_phrase)
-        at += len(phrase) - 1
+        at += len(phrase) - 1  # its last space is also the first of the next phrase
     return ""
 
 

@@ -1,6 +1,11 @@
 """Reads a change in crewlet's own tracker or pages as a delivery, like a vendor's webhook.
 
-Only `worker:wakes` publishes such deliveries. These sources have no webhook and verify nothing.
+The tracker and the pages store each write as a record on a log. One worker of the fleet
+(`worker:wakes`) follows those logs, and publishes a `Delivery` for each record that concerns a
+seat. So the router treats these changes as it treats a vendor's. The sources have no webhook, and
+`verify` refuses every request from outside.
+
+The constants are the words that the writers of a change share with its readers.
 """
 
 from collections.abc import Mapping
@@ -21,6 +26,7 @@ NODE: Final = "crewlet"
 """The name under which the node itself writes."""
 
 POSITION: Final = "trigger_position"
+"""A metadata key of an event: the position of its record in the log."""
 
 OUTSIDERS_SEAT: Final = "outsiders_seat"
 """A metadata key of a change: the seat that made it, if an outsider had woken that seat."""
@@ -56,6 +62,7 @@ UNASKED_RESULT: Final = "answer:unasked"
 FOLLOWED: Final = "followed"
 UNBLOCKED: Final = "unblocked"
 UNCLAIMED: Final = "unclaimed"
+"""These three are reasons for which a seat is woken, in `Change.to`."""
 
 COMMENT_NUMBER: Final = "comment_number"
 """In a change's metadata: the comment that its text has."""
@@ -95,7 +102,9 @@ class Change(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Delivery(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The body of a delivery: the changes of the record at `position`, or none if it is retained.
+    """The body of a delivery: the changes of the record at `position`.
+
+    There are none if the publishing node could not apply the record.
 
     `sender` is a handle. An author without a seat is `ROLE:NAME`, which no handle can equal.
     `is_question`: the record is a question of `ask_person`. `is_of_plan`: it changes a plan."""

@@ -1,4 +1,8 @@
-"""Parse Slack's markup: mentions, readable text, blocks and attached files."""
+"""Parse Slack's markup: mentions, readable text, blocks and attached files.
+
+A message has a `text` in Slack's markup, and may have a layout: blocks and attachments. The layout
+often repeats the text, so `body` adds only what it has `beyond` that.
+"""
 
 import re
 from collections.abc import Iterator
@@ -121,15 +125,16 @@ def body(message: Payload, otherwise: str) -> str:
     reader = LayoutReader(_readable)
     blocks = _without_copies(_entries(message, "blocks"), written)
     attachments = _entries(message, "attachments")
-    first = attachments[: fields.MAX_ITEMS]
-    not_forwarded = [entry for entry in first if not _is_forwarded(entry)]
-    layout = reader.read([*blocks, *not_forwarded, *attachments[len(first) :]])
+    # Only these may be forwarded messages. Any further attachments are read as layout.
+    examined = attachments[: fields.MAX_ITEMS]
+    not_forwarded = [entry for entry in examined if not _is_forwarded(entry)]
+    layout = reader.read([*blocks, *not_forwarded, *attachments[len(examined) :]])
     added = ""
     if layout and by_bot(message):
         text = _bot_content(_readable(written), layout, has_blocks=bool(blocks))
     elif layout:
         added = beyond(_readable(written), layout)
-    forwarded = (_forwarded(entry, reader) for entry in first if _is_forwarded(entry))
+    forwarded = (_forwarded(entry, reader) for entry in examined if _is_forwarded(entry))
     parts = [part for part in (text, *_file_lines(message), *forwarded) if part.strip()]
     return with_attached("\n".join(parts), added) or otherwise
 
@@ -170,7 +175,10 @@ def _without_copies(blocks: list[Any], written: str) -> list[Any]:
 
 
 def _typed(rich: list[Any]) -> Iterator[str]:
-    """Yield the words and addresses in order. Mentions and emoji have other forms in the text."""
+    """Yield the words and addresses of `rich_text` blocks in order.
+
+    Mentions and emoji are left out, because they have other forms in the message's text.
+    """
     stack = rich[::-1]
     while stack:
         node = stack.pop()

@@ -26,7 +26,7 @@ _CREATED: Final = frozenset({"created", "create"})
 _FOLLOWED: Final = _CREATED | {"updated", "update"}
 """Actions that wake followers. Older versions of Plane send `update`."""
 
-_OLD_KINDS: Final[Mapping[str, str]] = {
+_VERSION_1_KINDS: Final[Mapping[str, str]] = {
     "issue": "id",
     "issue_comment": "issue",
     "page": "id",
@@ -38,7 +38,7 @@ _ITEMS: Final = ("workitem", "page")
 _ASSIGNEES: Final = frozenset({"assignees", "assignee_ids"})
 
 
-def is_new(payload: Payload) -> bool:
+def is_version_2(payload: Payload) -> bool:
     """Return whether the payload is of webhook version 2."""
     return fields.text(payload, "version") == "v2"
 
@@ -53,7 +53,7 @@ def event(headers: Mapping[str, str], payload: Payload) -> str:
     if not _DOTTED.fullmatch(name):
         return ""
     action = fields.text(payload, "action")
-    return f"{name}.{action}" if _WORD.fullmatch(action) and not is_new(payload) else name
+    return f"{name}.{action}" if _WORD.fullmatch(action) and not is_version_2(payload) else name
 
 
 def kind(name: str) -> str:
@@ -64,8 +64,8 @@ def kind(name: str) -> str:
 def identity(name: str, payload: Payload) -> str:
     """Return the id of the work item or page, or ''."""
     data = fields.obj(payload, "data")
-    if not is_new(payload):
-        key = _OLD_KINDS.get(kind(name), "")
+    if not is_version_2(payload):
+        key = _VERSION_1_KINDS.get(kind(name), "")
         return uuid(data, key) or uuid(data, key, "id") if key else ""
     what = name.partition(".")[0]
     if what not in _ITEMS:
@@ -83,7 +83,7 @@ def uuid(payload: object, *path: str) -> str:
 
 def comment(payload: Payload) -> Payload:
     """Return the payload's comment, or {}."""
-    if is_new(payload):
+    if is_version_2(payload):
         return fields.obj(payload, "data", "comment")
     is_comment = fields.text(payload, "event").endswith("comment")
     return fields.obj(payload, "data") if is_comment else {}

@@ -181,7 +181,7 @@ def _metadata(event: str, payload: Payload) -> dict[str, Any]:
     stated = {
         "event": rules.kind(event),
         "action": event.rpartition(".")[2],
-        "version": "v2" if rules.is_new(payload) else "v1",
+        "version": "v2" if rules.is_version_2(payload) else "v1",
         "page" if event.startswith("page") else "work_item": identity,
         "project": rules.uuid(data, "project") or rules.uuid(data, "project_id"),
         "workspace": rules.uuid(payload, "workspace_id"),
