@@ -123,7 +123,11 @@ export function dropDrafts() {
 
 // The event's own value may be outdated: after a reload, this tab hears of its last page's writes.
 addEventListener("storage", ({ key }) => {
-  if (key?.startsWith(PREFIX)) remember(key, JSON.parse(localStorage.getItem(key)));
+  if (!key?.startsWith(PREFIX)) return;
+  const [known, now] = [drafts.get().get(key), JSON.parse(localStorage.getItem(key))];
+  // The write that has freed a draft may even be stored after the one that has taken it back.
+  if (known && isOwn(known) && now && !now.tab && now.at < known.at) keep(known);
+  else remember(key, now);
 });
 
 const own = () => [...drafts.get().values()].filter(isOwn);
