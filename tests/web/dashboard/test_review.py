@@ -254,7 +254,7 @@ def test_the_board_and_a_form_show_what_merges_by_itself(shop, open_tab, axe):
     shop.call("workspace.refuse", key=held)
     tab = open_tab(shop)
     cards = tab.go("/work").locator(".item-card .merge-state b")
-    assert cards.all_inner_texts() == ["Merges by itself"] * 2 + ["Held", "Will ask"]
+    assert cards.all_inner_texts() == ["Merges by itself"] * 2 + ["Merge held", "Will ask"]
     assert tab.violations(axe) == []
     tab.shot("states-board")
 

@@ -198,7 +198,7 @@ function groupsOf(data, first) {
     group("Agents that cannot work", data.held, HeldRow),
     ...data.added.map((one) => ({ ...one, icon: null })),
     group("Waiting for your review", data.review, ReviewRow, true),
-    group("Nothing will move these", data.stalled, ItemRow),
+    group("Stalled: comment on these, or reassign them", data.stalled, ItemRow),
     group(session.get().person ? "Assigned to you" : "Assigned to people", data.assigned, ItemRow),
     group("Without an assignee", data.unassigned, ItemRow),
     group("Waiting for others", requests.filter((row) => !mine(row)), RequestRow),

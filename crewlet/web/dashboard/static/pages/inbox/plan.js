@@ -62,7 +62,7 @@ function PartButtons({ part }) {
 }
 
 function budgetOf({ key, budget_usd: usd, budget_of: payer }) {
-  if (usd === null) return "no budget";
+  if (usd === null) return "no spending limit";
   return payer === key ? `a budget of ${money(usd)}` : `within the ${money(usd)} of ${payer}`;
 }
 

@@ -10,6 +10,7 @@ import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
 import { capital } from "../../words.js";
 import { withNames } from "../work/sentence.js";
+import { STALLED } from "../work/status.js";
 import { UndoButton } from "../work/undo.js";
 
 const EVERY_S = 30;
@@ -27,7 +28,7 @@ function Line({ row }) {
     <a class="grow subject" href=${href("work", row.key)}>
       <span class="key">${row.key}</span> <bdi>${row.title}</bdi>
     </a>
-    <span class="status ${tone}">${capital(withNames(row.text))}${because(row.reason)}</span>
+    <span class="status ${tone}">${row.code === "stalled" ? STALLED : capital(withNames(row.text))}${because(row.reason)}</span>
     ${cost > 0 && html`<span class="muted number">${money(cost, row.cost_guessed)}</span>`}
     ${(row.verdict === "merged" || isGoal) && html`<${UndoButton} item=${row.key} class="ghost" />`}
   </li>`;
@@ -62,7 +63,10 @@ function Notes({ report }) {
   const { cost_usd: cost, budget_usd: budget, crashes, coverage } = report;
   const least = coverage.missing.cost || report.unpriced_requests ? "at least " : "";
   const backup = "No backup was made in the last 7 days. To make one, run `crewlet backup DIR` where crewlet runs.";
+  const isUnchecked = ({ state, parts, verdict }) => state === "done" && !parts && (!verdict || verdict === "not checked");
   const notes = [
+    report.done.some(isUnchecked) &&
+      "“Not checked” means that no automatic test has run on that work. It needs no answer, but you may want to read it.",
     cost !== null &&
       html`The last 24 hours cost ${least}<a href=${href("spend")}>${money(cost, report.guessed_requests > 0)}</a>.
         ${budget !== null && ` The budget is ${money(budget)} a day.`}`,

@@ -27,7 +27,7 @@ function Failing({ handle }) {
     <p>
       ${waiting + fetched > 0
         ? "It goes on by itself. If a message fails at each try, your inbox asks what to do with it."
-        : "It has nothing left to try, and still takes new messages."}
+        : "It does not try that message again by itself, but it still takes new ones."}
     </p>
   </div>`;
 }

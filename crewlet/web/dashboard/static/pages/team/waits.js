@@ -45,8 +45,8 @@ function SignalForm({ handle, id, text, name, onClose }) {
         It goes on as soon as you send it. You can answer only once, and cannot take it back.
       </p>
       <p class="banner">
-        A program reads your answer, so it must have the form that the program expects. If you do not know
-        that form, ask the developer of ${nameOf(handle)} first.
+        Send it only if you were told what “<bdi>${name}</bdi>” asks and how to answer it. Otherwise click Cancel:
+        the work just goes on waiting, and the developer of ${nameOf(handle)} knows who answers.
       </p>
       <${SelectField} label="Kind of answer" name="kind" options=${KINDS} />
       ${["text", "json"].includes(values.kind) &&
@@ -57,9 +57,9 @@ function SignalForm({ handle, id, text, name, onClose }) {
 function Wait({ wait: { kind, name, until, colleagues }, onSignal }) {
   const time = until && html`<${Time} at=${until} short />`;
   const text = {
-    signal: html`Waits for the signal “<bdi>${name}</bdi>”: this work goes on once you, another person or a program
-      has sent it an answer. A chat message does not count as one.
-      ${time && html` At ${time} it stops waiting and goes on without an answer, which is neither a yes nor a no.`}`,
+    signal: html`Waits for the signal “<bdi>${name}</bdi>”. That is its developer's name for an answer from outside,
+      which another program or a chosen person sends. You need to do nothing, unless you were told to send it.
+      ${time && html` It waits until ${time} at most, and then does what its developer has set for that case.`}`,
     sleep: html`Waits until ${time}, and then goes on by itself`,
     consult: `Waits for an answer from ${colleagues.map(nameOf).join(", ")}`,
   }[kind];

@@ -11,7 +11,7 @@ const REFRESH_S = 5;
 const MERGE_STATES = {
   merges: ["good", "Merges by itself", "once its check passes"],
   asks: ["warn", "Will ask", "before it merges any code"],
-  held: ["bad", "Held", "until a person decides"],
+  held: ["bad", "Merge held", "until a person allows it. That does not stop the work"],
 };
 const MEANING = "What you have written so far is instruction. Merge the work when it passes.";
 
@@ -51,7 +51,7 @@ export function MergeState({ item: { merge, plan }, why = merge?.cause }) {
   const awaitsPlan = plan?.waits && merge.state === "held";
   const reason = !awaitsPlan && why !== (isUsual ? merge.cause : "") && why;
   return html`<p class="merge-state ${isUsual ? "usual" : tone}">
-    <b>${state}</b> ${awaitsPlan ? "until its plan is accepted" : until}
+    <b>${awaitsPlan ? "Held" : state}</b> ${awaitsPlan ? "until the plan is accepted" : until}
     ${reason && html` <span class="muted"><${Sentence} text=${reason} /></span>`}
   </p>`;
 }
@@ -65,6 +65,8 @@ export function ItemAutomerge({ item }) {
     label=${isOn ? "Turn off" : "Set automerge"} done=${([{ note }]) => `${key}: ${withNames(note)}`} />`;
   return html`<div class="actions item-automerge">
     <${MergeState} item=${item} why=${merge.state === "merges" ? "" : merge.detail} />
+    ${merge.state === "held" && !plan?.waits &&
+    html`<p class="muted small">You decide once the work is finished. To end the work too, set the state to Dropped.</p>`}
     ${isOn && html`<span><b>Automerge</b> is set by <${Name} handle=${merge.automerge} /></span>${button}`}
     ${!isOn && !plan?.waits && html`${button}<p class="muted small">${hint}</p>`}
   </div>`;

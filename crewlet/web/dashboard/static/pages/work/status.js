@@ -8,6 +8,8 @@ import { nameOf } from "../../roster.js";
 import { causeOf } from "../../states.js";
 import { isOpen } from "./work.js";
 
+export const STALLED = "Stalled: its agent has stopped. A comment wakes it";
+
 // A seat fetches ahead, so messages in flight beyond the first may be waiting too.
 const hasQueue = (seat) => seat?.waiting > 0 || seat?.in_flight > 1;
 
@@ -53,7 +55,7 @@ export function statusOf(item, { rows = [], turns = [], seats }) {
   if (last?.failed) return { tone: "bad", text: "Failed" };
   const idle = [...stalled, ...stuck.filter(({ code }) => code === "stalled")];
   if (!idle.some(({ key }) => key === item.key)) return null;
-  return { tone: "bad", text: "Nothing will move it" };
+  return { tone: "bad", text: STALLED };
 }
 
 export function Status({ status }) {
