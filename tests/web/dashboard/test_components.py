@@ -145,6 +145,15 @@ def test_a_key_and_a_selection_count_only_for_the_chosen_version(stage):
     assert approved(stage) == [review(2)["request"]]
 
 
+@pytest.mark.parametrize("key", "jk")
+def test_after_a_settled_row_a_step_skips_no_new_one(stage, key):
+    inbox_has(stage, review(1))
+    stage.page.keyboard.press("j")
+    inbox_has(stage, review(2))
+    stage.page.keyboard.press(key)
+    assert "ENG-2" in stage.page.locator(".merge:focus").inner_text()
+
+
 @pytest.mark.certifies(4152)
 def test_an_update_puts_no_other_merge_under_a_click(stage):
     inbox_has(stage, *map(review, (1, 2, 3, 4)))

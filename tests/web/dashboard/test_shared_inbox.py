@@ -78,8 +78,7 @@ class Morning:
         self.keyboard.type("k" * len(self.open) * 2)
         self.keyboard.type("j" * self.random.randrange(len(self.open)))
         row = self.tab.page.locator(FOCUSED)
-        if not row.count():
-            self.keyboard.press("j")
+        assert row.count(), self.tab.page.locator("main").inner_text()
         return row.locator(".key").first.inner_text(), row.locator("code").nth(1).inner_text()
 
     def merge(self, with_selection):

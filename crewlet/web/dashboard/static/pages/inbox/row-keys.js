@@ -82,7 +82,10 @@ function step(row, by) {
   if (from) return rows[rows.indexOf(from) + by] ?? from;
   const nearest = (subjects = []) => subjects.map(rowOf).find(Boolean);
   const previous = nearest(chosen?.before);
-  return by < 0 ? previous : nearest(chosen?.after) ?? rows[rows.indexOf(previous) + 1];
+  if (by < 0) return previous ?? rows[0];
+  // A row that has come into the gap is not skipped.
+  const following = [nearest(chosen?.after), rows[rows.indexOf(previous) + 1]];
+  return rows.find((one) => following.includes(one));
 }
 
 /** After the last row that a group shows come those that it hides. */
