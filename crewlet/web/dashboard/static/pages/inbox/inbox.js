@@ -5,7 +5,7 @@ import { Avatar, Empty, Failure, Icon, Loaded, Name, Page, Prose } from "../../c
 import { Rows, Section, Time, notify } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { inbox, isMine } from "../../inbox.js";
-import { createContext, html, useContext, useEffect, useRef, useState } from "../../lib.js";
+import { createContext, html, useContext, useEffect, useState } from "../../lib.js";
 import { canNotify, notifying, toggleNotifications } from "../../frame/notifications.js";
 import { href } from "../../router.js";
 import { Hold, causeOf } from "../../states.js";
@@ -212,18 +212,35 @@ function useReviews(rows = []) {
   return useLoad(useOperator() && ids.length ? "reviews" : null, load, { variant: ids.join() });
 }
 
+/** Give the focus to the row that a link names, once that row has read its own data. */
+function useLinkedRow(id) {
+  useEffect(() => {
+    if (!id) return undefined;
+    const observer = new MutationObserver(look);
+    function look() {
+      const row = document.querySelector(`[data-id="${CSS.escape(id)}"]:not(.loading)`);
+      if (!row) return;
+      observer.disconnect();
+      focusRow(row);
+    }
+    observer.observe(document.querySelector("main"), { subtree: true, childList: true });
+    look();
+    // A row that comes later must not take the focus from the one that the person has chosen.
+    const ended = new AbortController();
+    for (const type of ["keydown", "pointerdown"]) addEventListener(type, () => observer.disconnect(), ended);
+    return () => {
+      ended.abort();
+      observer.disconnect();
+    };
+  }, [id]);
+}
+
 export default function Inbox({ query }) {
   const { person, login, role } = session.use();
   const result = inbox.use();
   const reviews = useReviews(result.data?.rows);
   useRowKeys();
-  const linked = useRef(null);
-  useEffect(() => {
-    const row = query.id && document.querySelector(`[data-id="${CSS.escape(query.id)}"]:not(.loading)`);
-    if (!row || linked.current === query.id) return;
-    linked.current = query.id;
-    focusRow(row);
-  }, [query.id, Boolean(result.data), reviews.loading]);
+  useLinkedRow(query.id);
   const mine = new Set(result.data?.rows.filter(isMine).map(subjectOfRow));
   const requested = reviews.data?.rows.filter((one) => mine.has(subjectOf(one))) ?? [];
   function groups(data) {
