@@ -61,7 +61,7 @@ function DraftNotes({ form: { draft, restored, error, busy, reset } }) {
       It was sent, but not confirmed. Send it again unchanged: it takes effect once.
     </p>`}
     ${undone &&
-    html`<p class="draft-note" role="status">Discarded. ${link("Undo", resume(undone))}</p>`}
+    html`<p class="draft-note" role="status">Discarded. ${link("Bring it back", resume(undone))}</p>`}
     ${draftsOf(draft.name).filter((other) => !isOwn(other)).map(offer)}`;
 }
 
