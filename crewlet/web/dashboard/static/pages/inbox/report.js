@@ -62,7 +62,7 @@ function AnswerLine({ row: { key, schedule, seat, text, turn_id: turn } }) {
 function Notes({ report }) {
   const { cost_usd: cost, budget_usd: budget, crashes, coverage } = report;
   const least = coverage.missing.cost || report.unpriced_requests ? "at least " : "";
-  const backup = "No backup was made in the last 7 days. To make one, run `crewlet backup DIR` where crewlet runs.";
+  const backup = "No backup was made in the last 7 days. To make one, run `crewlet backup DIR` on the server.";
   const isUnchecked = ({ state, parts, verdict }) => state === "done" && !parts && (!verdict || verdict === "not checked");
   const notes = [
     report.done.some(isUnchecked) &&

@@ -5,11 +5,15 @@ import { counted } from "../../format.js";
 import { html } from "../../lib.js";
 import { href } from "../../router.js";
 import { capital, word } from "../../words.js";
+import { Fold } from "./requests.js";
+
+/** The node's phrase, with the names that the dashboard has. */
+const plain = (text) => capital(text.replace(/^a task\b/, "a message").replace(/ in chat:.*$/, " in a chat"));
 
 function Task({ task: { turn_id: id, at, how, start, reason } }) {
   return html`<div>
     <p class="entry-head">
-      <a href=${href("turns", id)}><bdi>${capital(start.text)}</bdi> ${word("ending", how)}</a>
+      <a href=${href("turns", id)}><bdi>${plain(start.text)}</bdi> ${word("ending", how)}</a>
       <${Time} at=${at} ago />
     </p>
     ${reason && html`<p class="muted" dir="auto"><${Prose} text=${reason} /></p>`}
@@ -24,10 +28,11 @@ export function UnfinishedRow({ row: { id, handle, tasks, count, fix } }) {
     <${Avatar} name=${handle} />
     <div class="request bad">
       <p class="entry-head">
-        <span><b><${Name} handle=${handle} /></b> left ${counted(count, "task")} unfinished</span>
+        <span><b><${Name} handle=${handle} /></b> left ${counted(count, "message")} unfinished</span>
       </p>
       ${distinct.map((task) => html`<${Task} key=${task.turn_id} task=${task} />`)}
-      <p class="muted small"><${Prose} text=${fix} />.</p>
+      <p class="muted small">Open one to see what happened. This row goes by itself after 24 hours.</p>
+      <${Fold} class="details" head="Technical details"><${Prose} text=${fix} />.<//>
     </div>
   </li>`;
 }

@@ -57,8 +57,9 @@ function SignalForm({ handle, id, text, name, onClose }) {
 function Wait({ wait: { kind, name, until, colleagues }, onSignal }) {
   const time = until && html`<${Time} at=${until} short />`;
   const text = {
-    signal: html`Waits for the signal “<bdi>${name}</bdi>”. That is its developer's name for an answer from outside,
-      which another program or a chosen person sends. You need to do nothing, unless you were told to send it.
+    signal: html`Waits for the signal “<bdi>${name}</bdi>”: an answer that the agent's code needs to go on. The code
+      gives only this name and no question, and your inbox does not ask for it. Ask the agent's developer whether you or
+      a program should send it.
       ${time && html` It waits until ${time} at most, and then does what its developer has set for that case.`}`,
     sleep: html`Waits until ${time}, and then goes on by itself`,
     consult: `Waits for an answer from ${colleagues.map(nameOf).join(", ")}`,

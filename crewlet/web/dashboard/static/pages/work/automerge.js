@@ -66,7 +66,10 @@ export function ItemAutomerge({ item }) {
   return html`<div class="actions item-automerge">
     <${MergeState} item=${item} why=${merge.state === "merges" ? "" : merge.detail} />
     ${merge.state === "held" && !plan?.waits &&
-    html`<p class="muted small">You decide once the work is finished. To end the work too, set the state to Dropped.</p>`}
+    html`<p class="muted small">
+      A no counts only against the merge: the agent may finish the work, and you then decide again. To end the work
+      too, set the state to Dropped.
+    </p>`}
     ${isOn && html`<span><b>Automerge</b> is set by <${Name} handle=${merge.automerge} /></span>${button}`}
     ${!isOn && !plan?.waits && html`${button}<p class="muted small">${hint}</p>`}
   </div>`;
