@@ -47,7 +47,8 @@ class Walk:
         if self.written is None:
             return route.abort()
         answer = route.fetch()
-        self.written.append(answer.ok)
+        if answer.status != 412:  # the form then merges, and writes again
+            self.written.append(answer.ok)
         return route.fulfill(response=answer)
 
     def open(self, link):

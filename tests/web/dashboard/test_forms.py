@@ -190,7 +190,7 @@ def test_a_form_keeps_its_draft_and_takes_effect_once(node, tabs, name):
     button(first.element, "Discard my text").click()
     shows(first.element, "Discarded")
     assert first.field.input_value() != mine
-    button(first.element, "Undo").click()
+    button(first.element, "Bring it back").click()
 
     shows(second.open().element, "Another tab has a draft")
     assert second.field.input_value() != mine
@@ -334,14 +334,14 @@ def test_a_button_acts_once_after_a_double_click_or_a_lost_reply(node, tab):
         return forms.tasks(node, "").count("Write the digest")
 
     button(tab.go("/schedules"), "Run now: digest").dblclick()
-    shows(tab.page, "Sent the task")
+    shows(tab.page, "Sent the message of")
     until(lambda: fired() == 1, 45)
     tab.page.evaluate("localStorage.clear()")  # as if more than a second had passed
     lose_next_reply(tab)
     button(tab.go("/schedules"), "Run now: digest").click()
     shows(tab.page, "The change may have been made")
     button(tab.go("/schedules"), "Run now: digest").click()
-    shows(tab.page, "Sent the task")
+    shows(tab.page, "Sent the message of")
     node.call("send", handle="dev", text="the last one")
     until(lambda: "the last one" in forms.tasks(node, ""), 45)
     assert fired() == 2
@@ -389,7 +389,7 @@ def test_a_pause_after_a_resume_is_no_repeat_of_an_unconfirmed_one(node, tab):
     button(tab.go("/seats/dev"), "Resume").click()
     shows(tab.page, "Resume: ")
     pause()
-    shows(tab.page, "Pause: ")
+    shows(tab.page.locator(".notice"), "Dev is paused")
     assert is_paused()
     node.call("seat.resume", handle="dev")
 

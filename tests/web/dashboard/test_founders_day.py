@@ -121,7 +121,7 @@ class Day:
         self.answers.put("Here are the notes.")
         self.apply()
         self.open("Activity")
-        shows(self.main.locator(".turn-line", has_text="Writer"), "Done")
+        shows(self.main.locator(".turn-line", has_text="Writer"), "Worked")
 
     def find_why_and_retry(self):
         for answer in (CUT_OFF, CUT_OFF):

@@ -359,7 +359,7 @@ def test_an_operator_approves_the_merge_of_the_demo_by_keyboard(open_tab):
         tab = open_tab(running)
         main = tab.go("/approvals")
         button(main, "Approve").press("Enter")
-        dialog = tab.page.get_by_role("dialog", name="Let qa call board__merge once?")
+        dialog = tab.page.get_by_role("dialog", name="Let Reviewer call board: merge once?")
         assert '"number": 13' in dialog.inner_text()
         tab.shot("approvals-dialog")
         assert "merge" not in board.read_text()
@@ -371,7 +371,7 @@ def test_an_operator_approves_the_merge_of_the_demo_by_keyboard(open_tab):
         assert "run.answer" in [act["event"]["verb"] for act in acts]
         requests = history(running, "events", type="sandbox_clarification_requested", seat="qa")
         [asked] = requests["rows"]
-        tree = steps(tab.go(f"/turns/{asked['turn_id']}"))
+        tree = steps(tab.go(f"/turns/{asked['turn_id']}/trace"))
         assert [step[1:] for step in tree].count(("turn", "qa")) == 2
         tab.shot("turn-resumed")
 

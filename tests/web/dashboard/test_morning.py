@@ -43,7 +43,9 @@ def morning(browser):
 @pytest.mark.certifies(923)
 def test_the_inbox_has_the_rows_of_todo_and_then_the_report(open_tab, morning, axe):
     tab = open_tab(morning)
-    shows(tab.go("/work").locator(".item-card", has_text="as CSV"), "Stalled: its agent has stopped")
+    shows(
+        tab.go("/work").locator(".item-card", has_text="as CSV"), "Stalled: its agent has stopped"
+    )
     tab.shot("morning-board")
     rows = [row["id"] for row in morning.cli("todo")]
     assert rows == ["ops", "seats_unplaceable", "ENG-4", "ENG-1"]

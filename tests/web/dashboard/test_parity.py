@@ -168,7 +168,7 @@ def test_a_first_budget_leaves_the_days_spend_as_it_is(open_tab):
         running.after(running.file("dev", "Done."))
         tab = open_tab(running)
         card = tab.go("/team").locator(".member", has_text="Dev")
-        spent = card.get_by_text(re.compile(r"^\$[1-9][\d.]* today$")).inner_text()
+        spent = card.get_by_text(re.compile(r"^Today: \$[1-9][\d.]*$")).inner_text()
         dialog = tab.page.get_by_role("dialog")
         tab.go("/seats/dev?edit=budget")
         dialog.get_by_label("Per day").fill("900 USD")

@@ -95,6 +95,12 @@ def test_the_pages_say_what_remains_and_what_a_restart_undoes(browser):
         file.write_text(COMPANY)
         running.start()
         tab = Tab(browser, running.cli("dashboard")["url"])
-        tab.go("/").get_by_text("crewlet revision show 2 | crewlet apply -").wait_for()
+        main = tab.go("/")
+        main.get_by_text("revert to revision 2").wait_for()
         tab.check()
+        main.get_by_role("link", name="team's history").click()
+        main.get_by_role("button", name="Revert to revision 2").click()
+        tab.page.get_by_role("dialog").get_by_role("button", name="Apply").click()
+        tab.page.get_by_text("Reverted to revision 2").wait_for()
+        assert "kim" in [row["handle"] for row in running.call("seats")]
         tab.close()

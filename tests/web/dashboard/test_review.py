@@ -220,7 +220,9 @@ def test_a_long_reason_reaches_the_agent_and_the_item_whole(shop, open_tab):
     shop.after(key, 2)
     for text in (shop.requests[key][-1], "\n".join(shop.comments(key))):
         assert "the price is 80" in text and "The end." in text
-    assert "".join(shop.comments(key)).count("It is wrong.") in range(999, 1001)
+    # The next request quotes its beginning again.
+    kept = [text for text in shop.comments(key) if "asks for approval" not in text]
+    assert "".join(kept).count("It is wrong.") in range(999, 1001)
 
 
 @pytest.mark.certifies(3003, 3590)

@@ -121,5 +121,5 @@ def test_a_failed_message_is_sent_to_another_agent(open_tab, week):
 def test_a_schedule_runs_now(open_tab, week):
     tab = open_tab(week)
     button(tab.go("/schedules"), "Run now: weekly-notes").click()
-    shows(tab.page, "Sent the task")
+    shows(tab.page, "Sent the message of")
     shows(tab.go("/activity?seat=writer"), "A scheduled task")

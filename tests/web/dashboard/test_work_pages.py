@@ -161,9 +161,9 @@ def test_an_item_and_its_turns_link_to_each_other(open_tab, full):
         assert text in main.inner_text()
     for nth in (0, 1):  # one turn was woken by the item, and the other only commented on it
         titled(tab, "ENG-1: Sign-up").get_by_title("Open the turn").nth(nth).click()
-        link(titled(tab, "Turn").locator(".facts"), "ENG-1").click()
+        titled(tab, "Turn").locator(".facts").get_by_role("link", name="ENG-1 Sign-up").click()
     titled(tab, "ENG-1: Sign-up").get_by_role("link", name=re.compile(r"^\d+ turn")).click()
-    link(titled(tab, "tracker:ENG-1").locator(".facts"), "ENG-1").click()
+    titled(tab, "ENG-1 Sign-up").locator(".facts").get_by_role("link", name="ENG-1 Sign-up").click()
     link(titled(tab, "ENG-1: Sign-up"), "how to roll back").click()
     titled(tab, "Deploys")
     tab.page.wait_for_selector("[data-section=roll-back]:focus")
@@ -254,7 +254,7 @@ def test_refusals_and_gaps_are_shown(open_tab, full):
         alert = tab.go(route).get_by_role("alert").inner_text()
         assert all(text in alert for text in ("no_quorum", refusal["hint"], refusal["detail"]))
         assert "Up to date" not in main.inner_text()
-    tab.page.unsubscribe(reads)
+    tab.page.unroute(reads)
     main.get_by_text("Not up to date").wait_for(state="detached")
 
     def with_gaps(answer):
