@@ -1,7 +1,12 @@
 """Decides which of its seat's tools a turn may call, and explains why it lacks the others.
 
-A turn may be limited to some tools. Further tools are withheld if a stranger has sent one of its
-events (`crewlet.agents.trust.insiders`).
+Three things take tools away:
+
+- The turn's `tool_limit` allows only some of the seat's tools.
+- If an outsider has sent one of the turn's events, the tools for insiders are withheld
+  (`crewlet.agents.trust.insiders`).
+- If the turn's item has an outsider's text, `insiders_limit` gives name prefixes. A tool for
+  insiders must then have one of them.
 """
 
 import asyncio
@@ -62,16 +67,20 @@ class SeatTools:
             if self._tools is None:
                 sources = self._agents.tool_sources if self._agents else ()
                 listed = [(tool, one) for one in sources for tool in await one.tools(self._turn)]
-                only = state_of(self._turn).tool_limit
-                self._beyond_limit = {x.name for x, _ in listed if only and not only.allows(x)}
-                self._tools = {
-                    x.name: (x, by) for x, by in listed if x.name not in self._beyond_limit
+                limit = state_of(self._turn).tool_limit
+                self._beyond_limit = {
+                    tool.name for tool, _ in listed if limit and not limit.allows(tool)
                 }
-        limit = await state_of(self._turn).insiders_limit()
+                self._tools = {
+                    tool.name: (tool, source)
+                    for tool, source in listed
+                    if tool.name not in self._beyond_limit
+                }
+        prefixes = await state_of(self._turn).insiders_limit()
         return {
             name: (tool, source)
             for name, (tool, source) in self._tools.items()
-            if withheld.is_offered(tool, insiders=insiders, limit=limit)
+            if withheld.is_offered(tool, insiders=insiders, limit=prefixes)
         }
 
     async def _note_withheld(self, allowed: Collection[str]) -> None:
@@ -83,6 +92,7 @@ class SeatTools:
         tools = self.listed
         if len(tools) == len(allowed):
             return
+        # Group the withheld tools by the key of the company file that would allow them.
         if (by_setting := withheld.by_setting(tools, allowed)) != state.withheld:
             state.withheld = by_setting
             if self._is_log_open():
@@ -93,8 +103,8 @@ class SeatTools:
 
         Returns '' if the tool is not withheld for these reasons.
         """
-        if name in self._beyond_limit and (only := state_of(self._turn).tool_limit):
-            return f"There is no tool {name!r} in this turn, because {only.reason}."
+        if name in self._beyond_limit and (limit := state_of(self._turn).tool_limit):
+            return f"There is no tool {name!r} in this turn, because {limit.reason}."
         tool = self.find(name)
         if tool is None or tool.setting not in state_of(self._turn).withheld or not tool.insiders:
             return ""

@@ -246,18 +246,20 @@ class Meter:
     async def admit(self, tokens: int) -> None:
         """Raise BudgetExhausted if a budget is full, so that no program is started in vain."""
         if self.budgets is not None:
-            room = await self.budgets.reserve(self._turn, tokens=tokens, usd=0.01, at_most=True)
-            await self.budgets.settle(room, tokens=0, usd=0.0)
+            reservation = await self.budgets.reserve(
+                self._turn, tokens=tokens, usd=0.01, at_most=True
+            )
+            await self.budgets.settle(reservation, tokens=0, usd=0.0)
 
     async def room_usd(self, tokens: int) -> float:
         """Return how much of `max_usd` the budgets allow. Raises BudgetExhausted if one is full."""
         if self.budgets is None:
             return self.allowance.max_usd
-        room = await self.budgets.reserve(
+        reservation = await self.budgets.reserve(
             self._turn, tokens=tokens, usd=self.allowance.max_usd, at_most=True
         )
-        await self.budgets.settle(room, tokens=0, usd=0.0)
-        return room.usd
+        await self.budgets.settle(reservation, tokens=0, usd=0.0)
+        return reservation.usd
 
     async def hold_money(self, model: str = "") -> None:
         """Reserve `max_usd` once, for a program whose requests pass no gateway."""

@@ -6,6 +6,8 @@ messages, `tell` for an operator's notes, `remind` if it has written nothing whe
 
 Two kinds of session meet here. An `AgentSession` (always named `session`) has crewlet's log and
 tools. A `ProgramSession` is the program's own stored conversation, which a later start can resume.
+It is recorded in crewlet's log, under the key PROGRAM_SESSION. `Stage.note` has the value from
+before the turn, which is written back if the turn's own session proves useless.
 
 A prompt has the turn's messages and the standing texts: the seat's role, the repository's
 instructions and the situation. A resumed session gets only those that have changed. If the program
@@ -24,7 +26,7 @@ from msgspec import structs
 from crewlet.agents.calls.briefing import Briefing, briefing_for, keep_system, keep_tools
 from crewlet.agents.calls.session import AgentSession, agent_session
 from crewlet.agents.conversation.copies import untagged
-from crewlet.agents.conversation.memory.handover import PROGRAM_HAS_READ
+from crewlet.agents.conversation.memory.handover import PROGRAM_HAS_READ, PROGRAM_SESSION
 from crewlet.agents.conversation.memory.history import Metadata, user_message
 from crewlet.agents.conversation.memory.situation import TIME
 from crewlet.agents.mcp_server.turn_socket import answered_approvals
@@ -35,7 +37,7 @@ from crewlet.agents.programs.changes import head_of, record_changes
 from crewlet.agents.programs.failures import FIX_PROBE, outcome_for_error, refusal_in
 from crewlet.agents.programs.instructions import repository_instructions
 from crewlet.agents.programs.launcher import Launcher, NoResult, ProgramResult, Result
-from crewlet.agents.programs.sessions import NOTE, ProgramSession, noted, resumable
+from crewlet.agents.programs.sessions import ProgramSession, noted, resumable
 from crewlet.agents.programs.start import Stage, Start
 from crewlet.agents.programs.turn_run import Left, TurnRun
 from crewlet.agents.prompt import NOTHING_WRITTEN, input_text
@@ -103,7 +105,7 @@ class ProgramTurn:
         async with self._turn.phase("execute") as phase:
             try:
                 await self._run.begin()
-                outcome = await self._conclude(session, phase, adopted)
+                outcome = await self._run_stages(session, phase, adopted)
             except Left as left:
                 return self._run.interrupted(left)
             except BudgetExhausted, TurnStopped:
@@ -120,7 +122,9 @@ class ProgramTurn:
             self._briefed = await briefing_for(turn, session, "", tools=True, asks_people=True)
         return self._briefed
 
-    async def _conclude(self, session: AgentSession, phase: Phase, start: Start | None) -> Outcome:
+    async def _run_stages(
+        self, session: AgentSession, phase: Phase, start: Start | None
+    ) -> Outcome:
         """Run the `work` stage and then any follow-up stages, and return the turn's outcome.
 
         `start` is the adopted start of the program, or None for a new run.
@@ -157,7 +161,7 @@ class ProgramTurn:
                 text = prompt.notes_text(unread)
                 stage = structs.replace(stage, told=tuple(note.id for note in unread))
                 await session.log.append(user_message(text, Metadata(kind="note")))
-            elif not reminded and await self._is_unseen(session):
+            elif not reminded and await self._needs_reminder(session):
                 text = NOTHING_WRITTEN
                 stage = structs.replace(stage, name="remind")
                 reminded = True
@@ -167,7 +171,7 @@ class ProgramTurn:
             outcome, program_session = await self._run_follow_up(session, phase, stage, starting)
         return outcome
 
-    async def _is_unseen(self, session: AgentSession) -> bool:
+    async def _needs_reminder(self, session: AgentSession) -> bool:
         """Whether people wait for the seat on an outside site, and it has written nothing there."""
         briefing = await self._briefing(session)
         acted = self._tools.asked_colleague or briefing.wrote_outside(session)
@@ -183,7 +187,7 @@ class ProgramTurn:
         launcher = self._launcher
         decided = None
         if adopted is None:
-            saved = session.log.note(NOTE)  # the program's session, as JSON
+            saved = session.log.note(PROGRAM_SESSION)  # the program's session, as JSON
             resumed = await asyncio.to_thread(resumable, saved, launcher.preset, launcher.home)
             # The last prompt got no answer and stays in the session. Test the set-up first, so that
             # each try does not add another copy.
@@ -211,14 +215,16 @@ class ProgramTurn:
             text, stage = await self._first_prompt(session, None, writes, decided)
             result = await self._save_session(session, await launcher.run(text, stage, phase))
             if isinstance(result, ProgramResult) and result.progress == "unanswered":
-                await session.log.set_note(NOTE, stage.note)  # no session has replaced it
+                # The new session got no answer, so the earlier one stays.
+                await session.log.set_note(PROGRAM_SESSION, stage.note)
         if not self._unexplained_reason(result):
             return result
         if isinstance(result, NoResult) and (result.began_work or session.wrote):
             return result
         if (seat_hold := await self._probe(session, phase)) is None:
             return result
-        await session.log.set_note(NOTE, stage.note)  # the earlier session was not at fault
+        # The earlier session was not at fault.
+        await session.log.set_note(PROGRAM_SESSION, stage.note)
         return seat_hold
 
     async def _first_prompt(
@@ -243,22 +249,24 @@ class ProgramTurn:
         work = prompt.work_text(
             session.log, current.read, writes, decided, unfinished=current.unfinished
         )
-        lasting = self._lasting_instructions(standing)
-        if resumed is None or not lasting:
-            current = structs.replace(current, lasting=prompt.digests(lasting))
-        # Claude Code keeps a session's first system prompt until it summarises. So if the role or
-        # the instructions have changed since, the prompt has their new text too.
+        system_texts = self._lasting_instructions(standing)
+        if resumed is None or not system_texts:
+            current = structs.replace(current, lasting=prompt.digests(system_texts))
+        # Send the standing texts that the session lacks. `lasting` has the digests of those in its
+        # system prompt, and `told` of all that it had at its last prompt. Claude Code keeps a
+        # session's first system prompt until it summarises, so a changed role is sent here too.
         news = prompt.news(standing, current.lasting | current.told)
         text = "\n\n".join([*news, briefing.situation.get(TIME, ""), work])
-        saved = session.log.note(NOTE)  # restored if the new session turns out to be of no use
+        # This value is restored if the new session turns out to be of no use.
+        saved = session.log.note(PROGRAM_SESSION)
         self._turn.checkpoint()
-        if not current.told:
+        if not current.told:  # the session has not read any prompt yet
             await session.log.set_note(PROGRAM_HAS_READ, "")
         await current.save(session.log)  # first, so that the rerun after a crash resumes it
         current = structs.replace(
-            current, told=prompt.digests(standing), lasting=prompt.digests(lasting)
+            current, told=prompt.digests(standing), lasting=prompt.digests(system_texts)
         )
-        self._system = prompt.lasting_text(lasting)
+        self._system = prompt.lasting_text(system_texts)
         return text, Stage(
             name="work",
             session=current,
@@ -298,7 +306,7 @@ class ProgramTurn:
         if not isinstance(result, ProgramResult):
             return result
         if result.progress == "unanswered":
-            earlier = noted(session.log.note(NOTE))
+            earlier = noted(session.log.note(PROGRAM_SESSION))
             if earlier is not None and earlier.agent_id:  # only an ACP agent knows its files
                 await structs.replace(earlier, refused=True).save(session.log)
             return result
@@ -322,9 +330,9 @@ class ProgramTurn:
         Returns None if that works. Otherwise returns an outcome that holds the seat.
         """
         standing = await self._standing_texts(await self._briefing(session))
-        lasting = self._lasting_instructions(standing)
-        text = "\n\n".join([*prompt.news(standing, prompt.digests(lasting)), prompt.PROBE])
-        system = prompt.lasting_text(lasting)
+        system_texts = self._lasting_instructions(standing)
+        text = "\n\n".join([*prompt.news(standing, prompt.digests(system_texts)), prompt.PROBE])
+        system = prompt.lasting_text(system_texts)
         stage = Stage(name="probe", session=ProgramSession.new(), resume=False, system=system)
         result = await self._launcher.run(text, stage, phase)
         if reason := self._unexplained_reason(result):
@@ -399,4 +407,4 @@ async def _keep_out_refused(session: AgentSession, result: Result) -> None:
     is_unknown = refusal == "declined" and result.progress == "working"
     await session.log.refused("rejected" if is_unknown else refusal)
     if refusal != "rejected" and result.progress != "unanswered":  # the session has kept the text
-        await session.log.set_note(NOTE, "")
+        await session.log.set_note(PROGRAM_SESSION, "")

@@ -1,4 +1,9 @@
-"""Keeps a node's indexes for erasures up to date, so that an erasure has little left to read."""
+"""Keeps a node's indexes for erasures up to date, so that an erasure has little left to read.
+
+An erasure deletes a conversation's data, and finds it through two indexes. Each node indexes its
+own event store. One node, the `leader`, also keeps the `Index` of the broker's events and rows
+current. The work waits for a pause in the node's events.
+"""
 
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
@@ -47,7 +52,11 @@ class Indexer:
         self._indexed_s = self._pruned_s = tasks.clock.monotonic()
 
     def index(self) -> Index:
-        """Return the node's index, or a new one if the broker cannot say what it has gained."""
+        """Return the node's index of the broker.
+
+        Only a broker with `FollowsLogs` lets an index go on where it has stopped. For any other,
+        each call returns a new index.
+        """
         if self._index is not None:
             return self._index
         broker = self._tasks.broker
@@ -81,16 +90,17 @@ class Indexer:
     async def _index_if_due(self) -> None:
         tasks = self._tasks
         health, now_s = self._record.health(), tasks.clock.monotonic()
-        has_paused = self._count_at_last_index != health.written == self._count_at_last_poll
+        has_new_events = health.written != self._count_at_last_index
+        is_quiet = health.written == self._count_at_last_poll
         self._count_at_last_poll = health.written
-        if health.state == "full" or not (
-            has_paused or now_s >= self._indexed_s + MAX_INDEX_DELAY_S
-        ):
+        is_due = (has_new_events and is_quiet) or now_s >= self._indexed_s + MAX_INDEX_DELAY_S
+        if health.state == "full" or not is_due:
             return
         self._count_at_last_index, self._indexed_s = health.written, now_s
         await self._record.index_mentions()
         leads = isinstance(tasks.broker, FollowsLogs) and await self.leader() == tasks.node_id
-        # Without events there were no turns, so an idle fleet spares the requests for each table.
+        # Catching up costs requests for each table. Skip it if there is no new event, because then
+        # no turn has written rows either.
         if leads and await self.index().is_behind_events():
             await self.index().catch_up()
         await self.prune_if_due()

@@ -9,6 +9,9 @@ the purge sees the node.
 
 A node needs all records from its copy's checkpoint on, and those that it could not apply yet. No
 records are kept for an evicted node.
+
+Sequences can be compared only within one `identity` and `generation` of the log. A new generation
+begins when an operator makes one node's copy the log's history, as after a restore.
 """
 
 from collections.abc import Collection, Sequence
@@ -19,8 +22,14 @@ from msgspec import Struct
 from crewlet.storage.statelog.position import Offset
 
 HEARTBEAT_S: Final = 15.0
+"""How often a node reports its `NodePosition`."""
 TRIM_S: Final = 60.0
+"""How often the logs are trimmed."""
 BARRIER_AGE_S: Final = 60.0
+"""The age at which barriers, the empty records by which reads find the log's end, are purged.
+
+No copy needs them, so they do not wait for the floor.
+"""
 NEARLY_FULL: Final = 0.8
 """The share of a log's ceiling that raises an alarm, and ends the default wait for a backup."""
 
@@ -28,10 +37,15 @@ NEARLY_FULL: Final = 0.8
 class NodePosition(Struct, frozen=True, kw_only=True):
     """What a data node last reported about its copy of one log. The row never expires.
 
-    `seq` is its checkpoint, and `applied_through` ends before its first retained record. `version`
-    is the highest record version that it reads. `finding` is the result of its identity check, and
-    `evicted` lists the nodes that are evicted as of `seq`. `bytes` is its size on disk, and
-    `purged` the sequence of its last record that deleted something for good."""
+    - `seq` is the copy's checkpoint.
+    - `retained` counts the records that the copy cannot apply yet, and `applied_through` ends
+      before the first of them.
+    - `version` is the highest record version that the node reads.
+    - `finding` is empty for a healthy copy. Otherwise it says how the copy and the log disagree.
+    - `evicted` lists the nodes that are evicted as of `seq`.
+    - `bytes` is the copy's size on disk.
+    - `purged` is the sequence of its last record that deleted something for good.
+    """
 
     node: str
     identity: str
@@ -90,8 +104,8 @@ def offset_term(name: str, offset: Offset, generation: int) -> Term:
 
 def furthest(positions: Sequence[NodePosition], identity: str) -> NodePosition | None:
     """Return the report of the healthy copy that is furthest. It knows best who is evicted."""
-    sound = (row for row in positions if row.identity == identity and not row.finding)
-    return max(sound, key=lambda row: (row.generation, row.seq), default=None)
+    healthy = (row for row in positions if row.identity == identity and not row.finding)
+    return max(healthy, key=lambda row: (row.generation, row.seq), default=None)
 
 
 def only_copy(positions: Sequence[NodePosition], identity: str) -> NodePosition | None:

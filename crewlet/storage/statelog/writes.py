@@ -1,4 +1,9 @@
-"""Decides whether a node may write, and what the broker's answer to an append means."""
+"""Decides whether a node may write to a state log, and what the broker's answer to an append means.
+
+A node decides on a write from its own copy of the log. The append is conditional: it names the
+sequence that the node expects as the last on the record's subject. The broker refuses the append if
+another sequence is the last, as when a second node has written there first.
+"""
 
 import hashlib
 from typing import Final
@@ -49,7 +54,11 @@ def unfit(health: Health) -> Refuse | None:
 
 
 def ceiling(max_bytes: int, max_record_bytes: int) -> int:
-    """Where ordinary appends stop. The rest is for evictions, which let a full log be trimmed."""
+    """Return the log's size in bytes at which ordinary appends stop.
+
+    The rest is reserved for the records that evict a node. A node that has gone keeps a full log
+    from being trimmed until it is evicted.
+    """
     return max_bytes - min(max(4 * max_record_bytes, MIN_RESERVE_BYTES), max_bytes // 2)
 
 
@@ -64,10 +73,13 @@ def message_id(op_id: str, record: bytes) -> str:
 def after_conflict(*, expected: int, last: int, generation_start: int, first: int) -> Conflict:
     """Decide what to do after the broker has refused an append.
 
-    The subject's last sequence was `last`, and not `expected`. The log begins at `first`. If the
-    expected record was trimmed, or is from an earlier generation, the record is sent again. That is
-    always safe, because appliers check for races themselves. If there is a newer record, the writer
-    must apply it first.
+    The subject's last sequence was `last`, and not `expected`. The log begins at `first`. Records
+    up to `generation_start` are of an earlier generation: an operator has since made one node's
+    copy the log's history, as after a restore.
+
+    If the expected record was trimmed, or is from an earlier generation, the new record is sent
+    again. That is always safe, because each node checks for races when it applies a record. If the
+    subject has a newer record, the writer must apply that first.
     """
     if last == 0 and (expected < first or expected <= generation_start):
         return Resend(0)  # the subject has no record left

@@ -38,9 +38,13 @@ class ActiveRuns:
     def __init__(self, store: RunStore, holds: HoldControl) -> None:
         self._store = store
         self._holds = holds
-        self._cache: defaultdict[str, dict[str, StoredRun]] = defaultdict(dict)
-        self._waiting: defaultdict[str, dict[str, StoredRun]] = defaultdict(dict)
-        """The runs that have `waits`. A seat may have thousands, and most callers need none."""
+        # The cache has two parts, each by seat and then by run id.
+        self._without_waits: defaultdict[str, dict[str, StoredRun]] = defaultdict(dict)
+        self._with_waits: defaultdict[str, dict[str, StoredRun]] = defaultdict(dict)
+        """The runs whose handler is in `turn.wait`, `turn.sleep` or `turn.consult` (`Run.waits`).
+
+        They are kept apart, because a seat may have thousands and most callers need none of them.
+        """
         self._by_message: defaultdict[str, dict[str, dict[str, None]]] = defaultdict(dict)
         """For each seat, the ids of the runs by the id of each of their triggers and tasks."""
         self._holding: defaultdict[str, set[str]] = defaultdict(set)
@@ -48,17 +52,18 @@ class ActiveRuns:
         self._hold_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.suspended = SuspendedTasks()
         self.on_request: Callable[[str], None] = lambda handle: None
+        """Called with the seat's handle whenever a run that has a `request` is cached."""
         self.on_change: Callable[[Run], None] = lambda run: None
 
     def of(self, handle: str) -> Sequence[Run]:
-        """The seat's runs, without those that have `waits`."""
-        return [stored.run for stored in self._cache[handle].values()]
+        """The seat's runs, without those whose handler is in a wait."""
+        return [stored.run for stored in self._without_waits[handle].values()]
 
     def waiting(self, handle: str) -> Sequence[Run]:
-        return [stored.run for stored in self._waiting[handle].values()]
+        return [stored.run for stored in self._with_waits[handle].values()]
 
     def get(self, handle: str, run_id: str) -> StoredRun | None:
-        return self._cache[handle].get(run_id) or self._waiting[handle].get(run_id)
+        return self._without_waits[handle].get(run_id) or self._with_waits[handle].get(run_id)
 
     def of_message(self, handle: str, message: str) -> list[Run]:
         """The runs of any kind that keep this message's turn or task waiting."""
@@ -66,7 +71,8 @@ class ActiveRuns:
         return [stored.run for id in ids if (stored := self.get(handle, id))]
 
     def all(self) -> Sequence[Run]:
-        return [stored.run for runs in self._cache.values() for stored in runs.values()]
+        """Like `of`, for all seats."""
+        return [stored.run for runs in self._without_waits.values() for stored in runs.values()]
 
     def holds(self, handle: str) -> bool:
         return bool(self._holding[handle])
@@ -78,8 +84,8 @@ class ActiveRuns:
     def begin(self, handle: str, rows: Sequence[StoredRun]) -> None:
         """Replace the cached runs of a newly acquired seat. `rows` are all that are stored."""
         self.suspended.begin(handle, (stored.run for stored in rows))
-        self._cache[handle] = {}
-        self._waiting[handle] = {}
+        self._without_waits[handle] = {}
+        self._with_waits[handle] = {}
         self._by_message[handle] = {}
         self._holding[handle] = set()
         for stored in rows:
@@ -93,7 +99,8 @@ class ActiveRuns:
         if run.holds_inbox:
             self._holding[run.handle].add(run.run_id)
         if not run.told:
-            (self._waiting if run.waits else self._cache)[run.handle][run.run_id] = stored
+            cache = self._with_waits if run.waits else self._without_waits
+            cache[run.handle][run.run_id] = stored
             self.suspended.add(run)
             for id in _messages_of(run):
                 self._by_message[run.handle].setdefault(id, {})[run.run_id] = None
@@ -103,7 +110,8 @@ class ActiveRuns:
         return stored
 
     def forget(self, handle: str, run_id: str) -> None:
-        stored = self._cache[handle].pop(run_id, None) or self._waiting[handle].pop(run_id, None)
+        stored = self._without_waits[handle].pop(run_id, None)
+        stored = stored or self._with_waits[handle].pop(run_id, None)
         self._holding[handle].discard(run_id)
         index = self._by_message[handle]
         for id in _messages_of(stored.run) if stored else ():

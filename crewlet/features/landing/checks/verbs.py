@@ -1,6 +1,7 @@
-"""The operations with which a person sees an item's branches and diffs, and approves or no.
+"""The operations with which a person sees an item's branches and diffs, and decides on a merge.
 
-`decide` is for work that no open request asks about. An open request is answered as a run.
+`decide` is for work about which no approval request is open. An open request is a long run, and a
+person answers it through the operations on runs.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -92,7 +93,7 @@ class Decision(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=Tr
     row=Work,
 )
 async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
-    for work in await _work_on(host, args.key, asked=args.asked):
+    for work in await _work_on(host, args.key, delegated=args.asked):
         yield as_reported(work)
 
 
@@ -133,6 +134,7 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     verdict = verdict_of_approver(host, args.handle, args.text, caller)
     consents = host.find(ConsentService)
     assert consents is not None
+    # With `automerge`, the caller also consents to later work in the branch's conversations.
     giver = await consents.giver(caller, handle=args.handle) if args.automerge else None
     found = await _work_on(host, args.of)
     work = next((one for one in found if (one.seat, one.head) == (args.handle, args.commit)), None)
@@ -186,14 +188,14 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
 )
 async def diff(host: Host, args: DiffOf, caller: Caller) -> Rows:
     agent_of(host.company(), args.handle)
-    start, end, unpushed_on = await _span(host, args)
+    start, end, unpushed_branch = await _diff_range(host, args)
     spec = host.company().workspaces.get(args.handle)
     if spec is None or not spec.repo or (workspaces := host.workspaces()) is None:
         raise Refused("not_so", f"{args.handle} has no workspace now; run `git diff {start} {end}`")
     try:
         repository = await workspaces.repository(spec)
-        if unpushed_on:
-            checkout = workspaces.path_of(args.handle, unpushed_on, repository.url)
+        if unpushed_branch:
+            checkout = workspaces.path_of(args.handle, unpushed_branch, repository.url)
             repository = repository.with_objects_of(checkout)
         elif not await repository.has(end):  # another node did the work, or the clone has expired
             await repository.fetch()
@@ -222,16 +224,16 @@ async def parts_diff(host: Host, args: PartsOf, caller: Caller) -> Rows:
         raise Refused("not_so", why) from None
 
 
-async def _span(host: Host, args: DiffOf) -> tuple[str, str, str]:
+async def _diff_range(host: Host, args: DiffOf) -> tuple[str, str, str]:
     """Return the two ends of the diff, and the name of a branch or ''.
 
     The name is given if the end is not pushed yet, so that only that branch's checkout has it.
     """
     run = await host.runs.find(args.handle, args.of)
-    if run and run.request and (asked := publication_of(run.request.tool, run.request.arguments)):
-        return asked.start, asked.tree or asked.commit, asked.branch if asked.tree else ""
-    for is_asked in (False, True):
-        for work in await _work_on(host, args.of, asked=is_asked):
+    if run and run.request and (change := publication_of(run.request.tool, run.request.arguments)):
+        return change.start, change.tree or change.commit, change.branch if change.tree else ""
+    for delegated in (False, True):
+        for work in await _work_on(host, args.of, delegated=delegated):
             if work.seat == args.handle and work.files:
                 return work.start, work.head, ""
     raise Refused(
@@ -239,10 +241,10 @@ async def _span(host: Host, args: DiffOf) -> tuple[str, str, str]:
     )
 
 
-async def _work_on(host: Host, key: str, *, asked: bool = False) -> list[Work]:
+async def _work_on(host: Host, key: str, *, delegated: bool = False) -> list[Work]:
     """Return the branches of the item `key`, or the branch of the request with that id.
 
-    With `asked`, return those on which colleagues have helped. Raises Refused for an unknown or
+    With `delegated`, return those on which colleagues have helped. Raises Refused for an unknown or
     purged item.
     """
     if key.startswith("approval-"):
@@ -260,7 +262,7 @@ async def _work_on(host: Host, key: str, *, asked: bool = False) -> list[Work]:
         raise Refused("not_found", f"there is no item {key[:MAX_QUOTED_CHARS]!r}")
     return [
         _with_undo(work, item)
-        for work in await (delegated_work_on if asked else work_of)(host, item)
+        for work in await (delegated_work_on if delegated else work_of)(host, item)
     ]
 
 

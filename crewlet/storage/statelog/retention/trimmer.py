@@ -1,7 +1,8 @@
 """Deletes the old records of each state log. One node does this, as the singleton `worker:trim`.
 
-Each reason to keep records, such as a node that has not applied them yet, sets an upper bound on
-the trim floor. The floor is published first, and then the records below it are purged.
+Each `Term` is one reason to keep records, such as a node that has not applied them yet, and sets an
+upper bound on the trim floor. The floor is published first, and then the records below it are
+purged. Barriers, the empty records by which reads find the log's end, are purged by age alone.
 """
 
 from collections.abc import Awaitable, Callable
@@ -25,7 +26,10 @@ FIRST_PASS_S: Final = 5.0
 """The wait before the first pass. It is short, so that a node that restarts often still trims."""
 
 type Cursor = Callable[[str], Awaitable[Offset | None]]
-"""Reads up to which record a domain's wakes are published; None if it has no wakes."""
+"""Reads up to which record of a domain the messages that wake seats have been published.
+
+It returns None if the domain's records wake no seat.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -64,13 +68,13 @@ class Trimmer:
         published = trim.floor_of(stored, state.identity)
         positions = await self._positions(domain)
         if state.first > published.explains and not any(row.seq for row in positions or ()):
-            # The log lacks records that no trim removed, and no node has reported a record. The
-            # nodes decide whether that is a loss: see `identity.is_unused`.
+            # The log begins later than earlier trims explain, and no node has reported a record.
+            # Do not trim: the nodes decide whether records were lost (`identity.is_unused`).
             return published
         newest = trim.furthest(positions or (), state.identity)
         generation = max(published.generation, newest.generation if newest else 0)
-        if sealed := _sealed(positions, newest):
-            terms = [Term(f"seal on {sealed}", 0)]
+        if sealing_node := _sealing_node(positions, newest):
+            terms = [Term(f"seal on {sealing_node}", 0)]
             barriers_below = 0
         else:
             terms = await self._terms(domain, stream, positions, published, generation)
@@ -81,8 +85,9 @@ class Trimmer:
         ):
             backed_up_seq = await self._backup(domain, published, generation)
             if state.bytes < trim.NEARLY_FULL * self._ceiling(domain, state.max_bytes):
-                # Do not wait for a backup below the last purge. Purged text must leave the log, and
-                # a log can only be trimmed from its start.
+                # Keep what no backup has, except before `only_copy.purged`, the last record that
+                # deleted something for good. The deleted text must leave the log too, and a log can
+                # only be trimmed from its start.
                 terms.append(Term("backup", max(backed_up_seq, only_copy.purged)))
         floor = trim.next_floor(
             published,
@@ -94,7 +99,7 @@ class Trimmer:
         floor = replace(floor, unsaved=backed_up_seq is not None and floor.seq > backed_up_seq + 1)
         if floor != stored:
             await self._rows.publish(domain, floor, revision)
-        if sealed:
+        if sealing_node:
             return floor
         # A node that registered during the reads above may not have seen this floor.
         followers = await self._followers(domain, await self._positions(domain), floor, generation)
@@ -117,11 +122,11 @@ class Trimmer:
     ) -> list[Term]:
         """Return each reason to keep records: their age, the nodes, a backup, unpublished wakes."""
         terms = [
-            await _read("min_age", self._older_than(stream, self._min_age_s)),
+            await _read_term("min_age", self._older_than(stream, self._min_age_s)),
             *await self._followers(domain, positions, floor, generation),
         ]
         if self._wait_for_backup:
-            terms.append(await _read("backup", self._backup(domain, floor, generation)))
+            terms.append(await _read_term("backup", self._backup(domain, floor, generation)))
         if self._cursor is not None:
             try:
                 if (offset := await self._cursor(domain)) is not None:
@@ -166,7 +171,7 @@ class Trimmer:
         return last.seq
 
 
-def _sealed(positions: list[NodePosition] | None, newest: NodePosition | None) -> str:
+def _sealing_node(positions: list[NodePosition] | None, newest: NodePosition | None) -> str:
     """Return a node that runs in the mode `seal`, which stops all trimming, or "" if none does.
 
     An evicted node does not count.
@@ -176,7 +181,7 @@ def _sealed(positions: list[NodePosition] | None, newest: NodePosition | None) -
     return next((node for node in sealing if node not in evicted), "")
 
 
-async def _read(name: str, keep_from: Awaitable[int]) -> Term:
+async def _read_term(name: str, keep_from: Awaitable[int]) -> Term:
     """Return a term with the awaited sequence, or with None if it cannot be read."""
     try:
         return Term(name, await keep_from)

@@ -1,5 +1,13 @@
 """Cases for quiesce, detach and delete, and for their effect on other clients.
 
+A client attaches to a mailbox by subscribing a `Reader`. `quiesce` and each named `hold` pause that
+client's deliveries, `detach` ends its subscription, and `delete` removes the mailbox.
+
+- `box.pair` is the mailbox's topic and group.
+- `box.flows(reader)` sends the message "control", and waits until the reader has it.
+- `reader.hold("a")` is no hold of the queue: it blocks the handler of "a" until `release`.
+- `reader.headrooms("a")` has the deliveries that were left at each call: 24 at the first of 25.
+
 The numbers of a case are the lines of tests/contract.md that it checks.
 """
 

@@ -1,6 +1,11 @@
 """Applies a comment such as `crewlet approve` or "Thanks!" to the work on its item.
 
-Such a comment is for the node, so it starts no turn of the agent.
+Such a comment is for the node, so it starts no turn of the agent. For each branch of the item (its
+stored state is a `Landing`), a comment has one effect:
+
+- `yes` or `no` approves or refuses the merge, and `courtesy` changes nothing.
+- `answer` replies to another request, such as one to approve a tool call.
+- `words` is any other comment. It goes to the agent as usual.
 
 The comment is taken from the notification that it puts into the seat's mailbox, and never from the
 item's history. There are two reasons. Only the notification says whether a person or their
@@ -109,7 +114,7 @@ class _Comment:
         self._host = controller.host
         self._event = event
         self._notification = found
-        self._act = act_in(found, self._host.company())
+        self._authorship = act_in(found, self._host.company())
         self._position = start_of(native.position_of(found))
 
     async def apply(self) -> bool:
@@ -123,39 +128,41 @@ class _Comment:
         own = [landing for landing in landings if landing.seat == self._controller.seat]
         if not own and self._controller.seat in self._notification.addressed:
             return False  # the work is another seat's, and this seat is meant to read the comment
-        is_only = sum(map(is_waiting, landings)) <= 1
+        is_unambiguous = sum(map(is_waiting, landings)) <= 1
         with suppress(Rejected, inputs.Stale):  # the item was purged, or has a new assignee
             return any(
                 [
-                    await self._apply_to_landing(landing, is_only=is_only)
+                    await self._apply_to_landing(landing, is_unambiguous=is_unambiguous)
                     for landing in own or landings
                 ]
             )
         return False
 
-    async def _apply_to_landing(self, landing: Landing, *, is_only: bool) -> bool:
+    async def _apply_to_landing(self, landing: Landing, *, is_unambiguous: bool) -> bool:
         """Apply the comment to one branch, and return whether it needs no turn.
 
-        `is_only` says that no other branch of the item waits for its merge.
+        `is_unambiguous` says that at most one branch of the item waits for its merge.
         """
-        post, effect, answers = await self._read(landing)
+        post, effect, is_reply = await self._read(landing)
         if post is None or post.parsed is None:
             return False
-        # Otherwise the comment came with another change of the item, which needs a turn.
-        is_only_comment = self._notification.event_type.startswith("comment")
+        # A comment that came with another change of the item needs a turn for that change.
+        has_no_other_change = self._notification.event_type.startswith("comment")
         if post.parsed.meaning == "words":
-            return is_only_comment and await self._was_stored_as_answer(landing)
-        if effect == "answer" or not (is_only or post.parsed.run_id):
-            effect = "words"  # no other request has taken it, or it may mean two branches
+            return has_no_other_change and await self._was_stored_as_answer(landing)
+        # The agent gets the comment if it is for another request, which has not taken it. It also
+        # does if several branches wait and the comment names no request.
+        if effect == "answer" or not (is_unambiguous or post.parsed.run_id):
+            effect = "words"
         # An operator who has the name of the work's seat cannot approve that work.
-        if effect == "yes" and self._act.namesake_of == landing.seat:
+        if effect == "yes" and self._authorship.namesake_of == landing.seat:
             effect = "words"
         if landing.seat == self._controller.seat:
             effect = await self._earlier_answer(landing) or await self._apply(
-                landing, post, effect, answers=answers
+                landing, post, effect, is_reply=is_reply
             )
             await hints.post_on_items(self._host, await self._controller.apply(landing))
-        if effect == "words" or not is_only_comment:
+        if effect == "words" or not has_no_other_change:
             return False
         # Courtesy is withheld only from a model. A user's own code may want each comment.
         return effect != "courtesy" or self._host.is_agent_or_program(self._controller.seat)
@@ -174,7 +181,8 @@ class _Comment:
         )
         if (post := next((one for one in posts if one.position == self._position), None)) is None:
             return None, "words", False
-        if not (self._act.person and self._act.said):  # no person has written it themselves
+        # Only a new text that a verified person has written can approve or refuse.
+        if not (self._authorship.person and self._authorship.said):
             return post, "courtesy" if post.handled_as == "courtesy" else "words", False
         known = next(
             (one.effect for one in landing.handled_comments if one.position == self._position), None
@@ -199,13 +207,13 @@ class _Comment:
         return "yes" if verdict.answer == "yes" else "no"
 
     async def _apply(
-        self, landing: Landing, post: Act, effect: CommentEffect, *, answers: bool
+        self, landing: Landing, post: Act, effect: CommentEffect, *, is_reply: bool
     ) -> CommentEffect:
         """Store the comment's effect, and return it. It is safe to repeat.
 
-        If the comment `answers` the landing's request, an approval or a refusal goes to that
-        request. Otherwise it goes to the landing. If the landing no longer accepts it, it counts as
-        an ordinary comment ("words").
+        If the comment replies to the landing's request (`is_reply`), an approval or a refusal goes
+        to that request. Otherwise it goes to the landing. If the landing no longer accepts it, it
+        counts as an ordinary comment ("words").
         """
         handled = HandledComment(post.position, effect, self._event.id)
         at = post.at if post.thread else self._event.timestamp
@@ -219,12 +227,12 @@ class _Comment:
             text=post.parsed.reason if post.parsed else "",
             event_id=self._event.id,
         )
-        if answers and await self._answer(landing, handled, verdict):
+        if is_reply and await self._answer(landing, handled, verdict):
             return effect
         if handled in landing.handled_comments:
             return effect
         decided = inputs.Decided(landing.head, landing.base, verdict)
-        with suppress(inputs.Stale):  # a command needs no request
+        with suppress(inputs.Stale):  # a command such as `crewlet approve` works without a request
             await self._controller.apply(landing, inputs.CommentHandled(handled, decided))
             return effect
         await self._controller.apply(

@@ -1,8 +1,11 @@
-"""Records a message that names an open item's key as an act on that item.
+"""Records on an open item that a person's message has named the item's key.
 
-"Do not merge ENG-4" holds ENG-4, whichever agent it is sent to. The act is stored before the
-message is, because its seat may be busy or paused until after the merge. Keys in the tracker's own
-texts need no record: the lineage's reader finds them there.
+"Do not merge ENG-4" must stop the merge of ENG-4, whichever agent it is sent to. So the message
+becomes an `Act` on that item, which is read before a merge like a comment there. The act is stored
+before the message is published, because the seat that gets the message may be busy or paused until
+after the merge.
+
+Keys in the tracker's own texts need no record: lineage/reader.py finds them there.
 """
 
 from collections.abc import Awaitable, Mapping
@@ -44,7 +47,11 @@ def keys_in(event: Event, seat: str, company: Company) -> dict[str, bool]:
 
 
 def keys_of(text: str, company: Company, *, is_yes: bool = False) -> dict[str, bool]:
-    """Like `keys_in`, for a command's text. With `is_yes`, the command gives `automerge`."""
+    """Like `keys_in`, for a command's text.
+
+    With `is_yes`, the command gives `automerge`. Then only the keys that it refuses are returned,
+    because any other mention would count as an objection too.
+    """
     named = dict.fromkeys(() if is_yes else named_keys(text, company.projects), False)
     return named | dict.fromkeys(refused_keys(text, company.projects), True)
 
@@ -56,16 +63,17 @@ async def record_on_named(host: Host, keys: Mapping[str, bool], act: Act, text: 
     """
     recorder = host.find(Recorder)
     for index, (key, is_no) in enumerate(keys.items()):
-        # After the first read, this node's copy has each item that the writer could know.
+        # The first read brings this node's copy of the tracker up to date, so others may be stale.
         item = await read_item(host.state_logs, key, stale=index > 0)
         if recorder and item and item.state not in ("done", "dropped"):
-            kept = text and await keep_text(host.store, item.id, Text(item.key, text))
-            named = replace(act, effect="no" if is_no else "words", operation=MENTION)
-            await recorder.record_on_item(item.id, replace(named, text_key=kept))
+            text_key = text and await keep_text(host.store, item.id, Text(item.key, text))
+            # "words" is the effect of an ordinary comment. It voids an earlier approval too.
+            mention = replace(act, effect="no" if is_no else "words", operation=MENTION)
+            await recorder.record_on_item(item.id, replace(mention, text_key=text_key))
 
 
 def before_publish(host: Host, topic: str, event: Event) -> Awaitable[None] | None:
-    """Return the storing of a message's acts on items, or None if it names none."""
+    """Return an awaitable that records the message on the items that it names, or None."""
     company = host.company()
     if (
         event.type not in (types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION)

@@ -1,7 +1,7 @@
 """Finds the git branches that a turn's checkout starts from, and records that start.
 
-They are the branch of its item and those of the item's blockers. The record is written before the
-turn can push, so that a crash cannot lose it.
+They are the branch of its item and those of the item's blockers. The record goes into the branch's
+stored state, its `Landing`. It is written before the turn can push, so that a crash cannot lose it.
 """
 
 from collections.abc import AsyncIterator
@@ -79,7 +79,7 @@ async def _blocker(controller: LandingController, item: Detail) -> Blocker:
     work = await work_of(controller.host, item)
     unmerged = (one for one in work if one.files and one.verdict != "merged")
     names = [one.branch for one in unmerged if not one.pull_request]
-    # Its turn may not have ended yet.
+    # A branch without a recorded head counts too: the turn that works on it may not have ended.
     names += (landing.branch for landing in landings if not landing.head)
     starts = (start for landing in landings if landing.branch in names for start in landing.starts)
     return Blocker(item.key, item.state, tuple(names), tuple(starts))
@@ -142,7 +142,10 @@ async def starting(
 async def _read_and_apply_consent(
     controller: LandingController, turn: Turn, landing: Landing
 ) -> None:
-    """Read people's acts for the turn's briefing, and void an approval that they object to."""
+    """Read people's acts on the work, such as comments and reviews, for the turn's briefing.
+
+    If one of them objects to the work, the landing's approval is voided.
+    """
     recorder = controller.host.find(Recorder)
     if recorder is None or (running := recorder.running.get(turn.turn_id)) is None:
         return
@@ -152,7 +155,9 @@ async def _read_and_apply_consent(
     )
     if conversation_in(turn):
         await recorder.before_checkout(landing.seat, conversation_in(turn))
-    if not (is_first_message and landing.worked_in == (landing.chat,) and not landing.items):
+    # Work without an item that begins with its only chat's first message has no earlier acts.
+    is_new_work = is_first_message and landing.worked_in == (landing.chat,) and not landing.items
+    if not is_new_work:
         running.consent = await read_consent(controller.host, landing, exact=False)
         if running.consent.acts:
             await controller.apply(landing, inputs.ActsRead(running.consent))
@@ -190,7 +195,10 @@ async def _tell_if_taken_out(turn: Turn, spec: WorkspaceSpec, landing: Landing, 
 
 
 def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.Started:
-    """Describe the turn's start for the rules: the base's commits it was given, and its item."""
+    """Return the input that tells the landing how the turn starts, and on which item.
+
+    `starts` are the commits of the base branch that this checkout or a blocker's branch was given.
+    """
     inherited = (start for one in state_of(turn).blockers for start in one.starts)
     checkout = workspaces_of(turn).checkout_of(workspace)
     own = checkout.starts

@@ -1,7 +1,7 @@
 """Turns the CI statuses and runs of GitHub or Gitea into one result for each job. No I/O.
 
 A skipped run tested nothing, so it replaces no earlier result. Only a failure that a commit can
-fix counts as red; any other needs a person.
+fix counts as red. Any other gets the state `cancelled`, which means that the job needs a person.
 """
 
 import re
@@ -75,9 +75,10 @@ def newest_first(results: Iterable[Payload]) -> list[Payload]:
 def before_skip(skipped: Payload, statuses: Sequence[Payload]) -> Payload:
     """Return the newest status of that job from a run that has not skipped it, if there is one."""
     of_job = [one for one in statuses if one.get("context") == skipped.get("context")]
-    idle_runs = [one.get("target_url") for one in of_job if is_skipped(one)]
+    skipping_runs = [one.get("target_url") for one in of_job if is_skipped(one)]
     for one in newest_first(of_job):
-        if one.get("status") != "pending" or one.get("target_url") not in idle_runs:
+        # A run may report the job as pending before it skips it. That status is no result either.
+        if one.get("status") != "pending" or one.get("target_url") not in skipping_runs:
             return one
     return skipped
 
@@ -146,25 +147,30 @@ class Workflow:
 
     def add(self, run: Payload, jobs: Sequence[Payload]) -> None:
         """Add the next older run. Its jobs that did not pass count, unless a later run had them."""
-        whole = of_check(run)
-        parts = [_part_of(whole, one) for one in jobs if not is_skipped(one)]
-        if _is_of_review(run) and whole.state != "running" and not parts:
-            return
-        not_passed = [one for one in parts if one.state != "green" and one.name not in self._tested]
+        run_result = of_check(run)
+        job_results = [_job_of(run_result, one) for one in jobs if not is_skipped(one)]
+        if _is_of_review(run) and run_result.state != "running" and not job_results:
+            return  # a review has triggered this run, and it has ended without running a job
+        not_passed = [
+            one for one in job_results if one.state != "green" and one.name not in self._tested
+        ]
         # Without such jobs, the run itself is the result if it is the newest, or if it has not
         # passed and lists no jobs.
-        stands_alone = not self.results or (not jobs and whole.state != "green")
-        self.results += not_passed or ([whole] if stands_alone else [])
-        tested = [one.name for one in parts if one.state != "cancelled"]
+        stands_alone = not self.results or (not jobs and run_result.state != "green")
+        self.results += not_passed or ([run_result] if stands_alone else [])
+        tested = [one.name for one in job_results if one.state != "cancelled"]
         self._tested.update(tested)
-        self.is_complete = whole.state != "cancelled" and len(tested) == len(jobs)
+        # Earlier runs are needed only if this one was cancelled, or has skipped or cancelled a job.
+        self.is_complete = run_result.state != "cancelled" and len(tested) == len(jobs)
 
 
-def _part_of(run: Job, job: Payload) -> Job:
+def _job_of(run: Job, job: Payload) -> Job:
     """Return one job of a run. A failed job of a run that has passed is `optional`."""
-    part = of_check(job)
-    part = replace(part, name=f"{run.name} / {part.name}", log=fields.number(job, "id") or 0)
-    if part.state == "red" and job.get("steps") == []:
+    result = of_check(job)
+    result = replace(result, name=f"{run.name} / {result.name}", log=fields.number(job, "id") or 0)
+    if result.state == "red" and job.get("steps") == []:
         why = "it ran no step; the minutes of Actions may be used up"
-        return replace(part, state="cancelled", description=why)
-    return replace(part, state="optional") if (part.state, run.state) == ("red", "green") else part
+        return replace(result, state="cancelled", description=why)
+    if (result.state, run.state) == ("red", "green"):
+        return replace(result, state="optional")
+    return result
