@@ -3,8 +3,8 @@
 Random faults rarely meet a hand-off at the moment that matters, so each seed plays half of these
 cases. They need scripted turns, and do not run with a user's handler.
 
-Each drill names the invariants that it tests (see docs/internals/simulation.md). It records `due`
-at the point by which its moves must be finished.
+Each drill names the invariants that it tests (see docs/internals/simulation.md). Where it records
+`due` in the history, a checker requires that the moves which it has recorded are finished.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from actors.simulation.workload import Workload
 
 POLL_S: Final = 0.25
 
-PROMPT_S: Final = 3.0
+MAX_DELAY_S: Final = 3.0
 """Without a fault, a seat moves or starts a turn within this time."""
 
 BALANCED_S: Final = 90.0
@@ -36,8 +36,8 @@ BACKLOG_SIZE: Final = 250
 class HandoffDrills:
     """Runs the drills, each against the node that has the most seats.
 
-    Each begins when no seat moves any more, because a cut during a move may lose a read and so
-    block that seat for 30 s.
+    Each begins when no seat moves any more, because a network cut during a move may lose a read
+    and so block that seat for 30 s.
     """
 
     def __init__(self, fleet: Fleet, workload: Workload, faults: FaultInjector) -> None:
@@ -45,20 +45,20 @@ class HandoffDrills:
         self.workload = workload
         self.faults = faults
         self._handoffs = next(one for one in fleet.checkers if isinstance(one, Handoffs))
-        self._moved = fleet.world.now
+        self._last_move_at = fleet.world.now
         self._on_grant: Callable[[], object] | None = None
-        self._confirmed: dict[str, float] = {}
+        self._renewed_at: dict[str, float] = {}
         self._completed: set[str] = set()
         fleet.history.hear(self._on_record, ("grant", "confirmed", "complete_ok"))
 
     def _on_record(self, record: Record) -> None:
         if record.kind == "grant":
-            self._moved = record.t
-            act, self._on_grant = self._on_grant, None
-            if act is not None:
-                act()
+            self._last_move_at = record.t
+            callback, self._on_grant = self._on_grant, None
+            if callback is not None:
+                callback()
         elif record.kind == "confirmed":
-            self._confirmed[record.node] = record.t
+            self._renewed_at[record.node] = record.t
         else:
             self._completed.add(record.msg)
 
@@ -87,7 +87,7 @@ class HandoffDrills:
         seat = self.fleet.seats_of(host)[0]
         await self._start_turns([seat], SLOW)
         for target in self._others(host)[:2]:
-            await self._order(seat, target)
+            await self._request_move(seat, target)
         await asyncio.sleep(LENGTHS_S[SLOW])
         self._note("due")
 
@@ -99,13 +99,13 @@ class HandoffDrills:
         await self._start_turns(seats[:1], SLOW)
         self._cut(host, "down", 5.0)
         await asyncio.sleep(LENGTHS_S[SLOW] + self.fleet.timing.renew_s)
-        await self._serve(seats, "its node missed the reply to a renewal")
+        await self._check_serving(seats, "its node missed the reply to a renewal")
 
     async def _lose_release(self, host: Host) -> None:
         """L9: a release that was lost is written again after the next renewal."""
         await self._wait_for_renewal(host)
         self._cut(host, "up", 6.0)
-        await self._order(self.fleet.seats_of(host)[0], self._others(host)[0])
+        await self._request_move(self.fleet.seats_of(host)[0], self._others(host)[0])
         await asyncio.sleep(6.0 + self.fleet.timing.renew_s)
         self._note("due")
 
@@ -117,23 +117,23 @@ class HandoffDrills:
             self._move_to(seat, self._others(host)[0])
         length_s = self.fleet.timing.ttl_s + 5.0
         self._cut(host, "both", length_s)
-        mended = self.fleet.world.now + length_s
+        reconnected_at = self.fleet.world.now + length_s
         await asyncio.sleep(length_s + self.fleet.timing.renew_s + 1.0)
-        if self._confirmed[host.name] < mended:
+        if self._renewed_at[host.name] < reconnected_at:
             self.fleet.fail("L4", f"{host.name} has no session after it was cut off")
-        await self._serve(seats, "its node was cut off")
+        await self._check_serving(seats, "its node was cut off")
         await self._move_back(seats[:2], host)
 
     async def _pause_claim(self, host: Host) -> None:
         """L4, L9: a node's session ends while it claims or establishes a seat."""
         fleet = self.fleet
         seat, target = fleet.seats_of(host)[0], self._others(host)[0]
-        length_s = fleet.timing.ttl_s + PROMPT_S
+        length_s = fleet.timing.ttl_s + MAX_DELAY_S
         pause = partial(fleet.pause, target, length_s, 0)
         after_s = fleet.chance.choice((0.0, 0.005))
         self._on_grant = lambda: fleet.world.call_later(after_s, pause)
         self._move_to(seat, target)
-        await asyncio.sleep(length_s + PROMPT_S)
+        await asyncio.sleep(length_s + MAX_DELAY_S)
         await self._move_back([seat], target)
 
     async def _fail_to_prepare(self, host: Host) -> None:
@@ -141,8 +141,8 @@ class HandoffDrills:
         seat, target = self.fleet.seats_of(host)[0], self._others(host)[0]
         target.unprepared.add(seat)
         self._move_to(seat, target)
-        await asyncio.sleep(PROMPT_S)
-        await self._serve([seat], f"{target.name} failed to establish it")
+        await asyncio.sleep(MAX_DELAY_S)
+        await self._check_serving([seat], f"{target.name} failed to establish it")
         await asyncio.sleep(self.fleet.timing.ttl_s)  # that node tries it no earlier
         target.unprepared.clear()
 
@@ -153,30 +153,33 @@ class HandoffDrills:
         await self._start_turns(seats, LONG)
         self.faults.drill(Decision(0.0, "wipe"))
         await asyncio.sleep(self.fleet.timing.ttl_s + self.fleet.timing.sweep_s)
-        await self._serve(seats, "the leases were deleted")
+        await self._check_serving(seats, "the leases were deleted")
 
     async def _restart(self, host: Host) -> None:
-        """L4: a killed node comes back at once. With a seal, it need not wait for a TTL."""
+        """L4: a killed node comes back at once.
+
+        If `fleet.seals`, it can prove that its old process is dead, and need not wait for a TTL.
+        """
         seats = self.fleet.seats_of(host)
         self.fleet.crash(host, 1.0, "drill")
         timing = self.fleet.timing
-        await asyncio.sleep(PROMPT_S if self.fleet.seals else timing.ttl_s + PROMPT_S)
-        await self._serve(seats, "its node was killed and restarted")
+        await asyncio.sleep(MAX_DELAY_S if self.fleet.seals else timing.ttl_s + MAX_DELAY_S)
+        await self._check_serving(seats, "its node was killed and restarted")
 
     async def _pass_backlog(self, host: Host) -> None:
-        """S34, S35, L13: a chat passes a backlog, and another does after a move or a kill."""
+        """S34, S35, L13: a chat message overtakes a backlog, also after a move or a kill."""
         fleet = self.fleet
         seat = fleet.seats_of(host)[0]
         self.workload.storm(seat, 1, SLOW)
-        await self._until(partial(self._handoffs.is_running, seat), PROMPT_S)
+        await self._until(partial(self._handoffs.is_running, seat), MAX_DELAY_S)
         self.workload.storm(seat, BACKLOG_SIZE)
         await asyncio.sleep(POLL_S)
-        await self._chat(seat, PROMPT_S)
+        await self._chat(seat, MAX_DELAY_S)
         if fleet.plan.seed % 2:
             fleet.crash(host, 1.0, "drill")
         else:
-            await self._order(seat, self._others(host)[0])
-        await self._chat(seat, fleet.timing.ttl_s + 2 * PROMPT_S)
+            await self._request_move(seat, self._others(host)[0])
+        await self._chat(seat, fleet.timing.ttl_s + 2 * MAX_DELAY_S)
         await self._until(lambda: not fleet.site.left(seat), BALANCED_S)
 
     async def _chat(self, seat: str, within_s: float) -> None:
@@ -189,18 +192,18 @@ class HandoffDrills:
     async def _stop(self, _: Host) -> None:
         """S28, L10: all nodes but the oldest leave. A drain waits for a turn, but not for ever."""
         fleet = self.fleet
-        last = min(fleet.hosts, key=lambda host: host.booted)
-        seats = [seat for host in self._others(last) for seat in fleet.seats_of(host)]
+        survivor = min(fleet.hosts, key=lambda host: host.booted)
+        seats = [seat for host in self._others(survivor) for seat in fleet.seats_of(host)]
         await self._start_turns(seats[:1], SLOW)
         await self._start_turns(seats[1:2], LONG)
-        for host in self._others(last):
+        for host in self._others(survivor):
             self._note("stop", node=host.name)
             fleet.leave(host, None)
-        await asyncio.sleep(fleet.rules.drain_s + PROMPT_S)
+        await asyncio.sleep(fleet.rules.drain_s + MAX_DELAY_S)
         self._note("due")
         await asyncio.sleep(fleet.timing.stand_back_s)
-        await self._serve(fleet.site.seats, f"all nodes but {last.name} have left")
-        await asyncio.sleep(PROMPT_S)  # for the last purges
+        await self._check_serving(fleet.site.seats, f"all nodes but {survivor.name} have left")
+        await asyncio.sleep(MAX_DELAY_S)  # for the last purges
 
     # -- steps ----------------------------------------------------------------------------
 
@@ -210,10 +213,10 @@ class HandoffDrills:
     def _note(self, code: str, **fields: str) -> None:
         self.fleet.history.add("drill", code=code, **fields)
 
-    def _cut(self, host: Host, way: str, length_s: float) -> None:
-        self.faults.drill(Decision(0.0, "cut", host.index, length_s, text=way))
+    def _cut(self, host: Host, direction: str, length_s: float) -> None:
+        self.faults.drill(Decision(0.0, "cut", host.index, length_s, text=direction))
 
-    async def _order(self, seat: str, target: Host) -> None:
+    async def _request_move(self, seat: str, target: Host) -> None:
         self._note("move", seat=seat, node=target.name)
         self._move_to(seat, target)
         await asyncio.sleep(1.0)
@@ -226,9 +229,9 @@ class HandoffDrills:
         for seat in (one for one in seats if one not in present):
             self._note("move", seat=seat, node=host.name)
             self._move_to(seat, host)
-        await asyncio.sleep(PROMPT_S)
+        await asyncio.sleep(MAX_DELAY_S)
         self._note("due")
-        await self._serve(seats, f"it came back to {host.name}")
+        await self._check_serving(seats, f"it came back to {host.name}")
 
     def _move_to(self, seat: str, target: Host) -> None:
         seat_index = self.fleet.site.seats.index(seat)
@@ -238,13 +241,13 @@ class HandoffDrills:
         for seat in seats:
             self.workload.post(seat, flavour)
         for seat in seats:
-            if not await self._until(partial(self._handoffs.is_running, seat), PROMPT_S):
+            if not await self._until(partial(self._handoffs.is_running, seat), MAX_DELAY_S):
                 self.fleet.fail("L4", f"{seat} starts no turn in the calm")
 
-    async def _serve(self, seats: Sequence[str], after: str) -> None:
+    async def _check_serving(self, seats: Sequence[str], after: str) -> None:
         """Fail unless each seat completes a new message. `after` names the preceding fault."""
         posted = {self.workload.post(seat): seat for seat in seats}
-        await self._until(lambda: self._completed >= posted.keys(), 2 * PROMPT_S)
+        await self._until(lambda: self._completed >= posted.keys(), 2 * MAX_DELAY_S)
         for msg, seat in posted.items():
             if msg not in self._completed:
                 self.fleet.fail("L4", f"{seat} does not complete {msg} after {after}")
@@ -253,23 +256,23 @@ class HandoffDrills:
         """Wait for the node's next renewal, so that a cut hits the one after it."""
         world = self.fleet.world
         since = world.now
-        await self._until(lambda: self._confirmed.get(host.name, 0.0) > since, BALANCED_S)
+        await self._until(lambda: self._renewed_at.get(host.name, 0.0) > since, BALANCED_S)
 
     async def _wait_until_balanced(self) -> None:
         """Wait until every seat has a holder, and none has moved for a whole sweep."""
         fleet = self.fleet
-        self._moved = max(self._moved, *(host.booted for host in fleet.hosts))
+        self._last_move_at = max(self._last_move_at, *(host.booted for host in fleet.hosts))
 
-        def at_rest() -> bool:
+        def is_balanced() -> bool:
             held = all(fleet.holder(seat) for seat in fleet.site.seats)
-            return held and fleet.world.now > self._moved + fleet.timing.sweep_s + 1.0
+            return held and fleet.world.now > self._last_move_at + fleet.timing.sweep_s + 1.0
 
-        if not await self._until(at_rest, BALANCED_S):
+        if not await self._until(is_balanced, BALANCED_S):
             fleet.fail("L4", f"the seats have no lasting holders after {BALANCED_S:g} s of calm")
         self._note("balanced")
 
-    async def _until(self, is_true: Callable[[], bool], most_s: float) -> bool:
-        until = self.fleet.world.now + most_s
+    async def _until(self, is_true: Callable[[], bool], timeout_s: float) -> bool:
+        until = self.fleet.world.now + timeout_s
         while not is_true():
             if self.fleet.world.now >= until:
                 return False

@@ -2,6 +2,9 @@
 
 `thespian.actors.ActorSystem` calls these methods, from any thread. Their camel-case names are
 Thespian's.
+
+Each actor lives in a `Cell`, which holds its address and mailbox. Code outside the system gets
+its replies in the mailbox of an `External`. `tops` has the cells of the actors without a parent.
 """
 
 import asyncio
@@ -81,9 +84,9 @@ class LoopThread:
 class ThespianContext:
     """The per-thread context that `ActorSystem.private()` returns."""
 
-    def __init__(self, base: ThespianBase, end: External) -> None:
+    def __init__(self, base: ThespianBase, mailbox: External) -> None:
         self._base = base
-        self._mailbox = end
+        self._mailbox = mailbox
 
     def tell(self, to: ActorAddress, message: object) -> None:
         """Send a message. Replies arrive at this context."""
@@ -135,8 +138,8 @@ class ThespianBase(Dispatcher):
 
     def _new_external(self) -> External:
         address = self.new_address("external")
-        address.endpoint = end = External(self, address, self.mailbox_bound)
-        return end
+        address.endpoint = mailbox = External(self, address, self.mailbox_bound)
+        return mailbox
 
     def bind(self, system: ActorSystem | None) -> None:
         """Share the capabilities of the `ActorSystem` that was given this base."""
@@ -218,21 +221,21 @@ class ThespianBase(Dispatcher):
             refuse("sourced loading")
         if global_name and global_name in self.global_names:
             return self.global_names[global_name]
-        known = class_of(cls)
-        if not isinstance(known, type) or not issubclass(known, ThespianActor):
+        actor_class = class_of(cls)
+        if not isinstance(actor_class, type) or not issubclass(actor_class, ThespianActor):
             raise no_class(cls)
         cell: Cell
-        if issubclass(known, ActorHooks):
-            cell = ActorCell(self, parent, known, (), "", RESTART)
+        if issubclass(actor_class, ActorHooks):
+            cell = ActorCell(self, parent, actor_class, (), "", RESTART)
             self._register(cell, global_name)
             self.signal(cell.start)
             return cell.address
-        cell = ThespianCell(self, parent, known)
+        cell = ThespianCell(self, parent, actor_class)
         self._register(cell, global_name)
         cell.globalName = global_name
         try:
-            if not fits(known, self.capabilities, requirements):
-                raise no_system_for(known)
+            if not fits(actor_class, self.capabilities, requirements):
+                raise no_system_for(actor_class)
             cell.construct(requirements)
         except BaseException as error:
             cell.stop(f"not created: {type(error).__name__}")
@@ -314,13 +317,13 @@ class ThespianBase(Dispatcher):
         """Thespian's blocking listen: the next message for this program, or None."""
         return self.listen_for(self._external, timeout)
 
-    def listen_for(self, end: External, timeout: timedelta | float | None) -> object:
+    def listen_for(self, mailbox: External, timeout: timedelta | float | None) -> object:
         self._refuse_to_block("listen")
         deadline = None if timeout is None else time.monotonic() + seconds(timeout)
         while True:
             try:
                 left = None if deadline is None else max(0.0, deadline - time.monotonic())
-                message = end.mail.get(timeout=left)
+                message = mailbox.mail.get(timeout=left)
             except queue.Empty:
                 return None
             if not is_internal(message):
@@ -349,11 +352,11 @@ class ThespianBase(Dispatcher):
 
     def post(self, to: ActorAddress, message: object, sender: Address) -> None:
         """Send for a Thespian actor. The receiver may run on another system's loop."""
-        end = self.resolve(to).endpoint
-        if end.base.loop is self.loop:
-            end.push(message, sender)
+        endpoint = self.resolve(to).endpoint
+        if endpoint.base.loop is self.loop:
+            endpoint.push(message, sender)
         else:
-            end.base.loop.call_soon_threadsafe(end.push, message, sender)
+            endpoint.base.loop.call_soon_threadsafe(endpoint.push, message, sender)
 
     def updateCapability(self, name: str, value: object = None) -> None:
         """Set a capability, or remove it with None; actors that need it are not stopped."""

@@ -17,12 +17,12 @@ Row = Mapping[str, object]
 
 GAP = "  "
 
-FREE_WANTED = 30
-FREE_LEAST = 10
+FREE_PREFERRED_WIDTH = 30
+FREE_MIN_WIDTH = 10
 """Widths of a `free` column (see `Column`) in a terminal.
 
-`spare` columns are hidden until it gets FREE_WANTED. It never gets less than FREE_LEAST: the other
-columns wrap instead.
+`spare` columns are hidden until it gets FREE_PREFERRED_WIDTH. It never gets less than
+FREE_MIN_WIDTH: the other columns wrap instead.
 """
 
 
@@ -102,7 +102,8 @@ def stream_line(row: Row, columns: Sequence[Column]) -> str:
 
 def pairs(row: Row) -> str:
     """Format one object with one line per key. A list of objects gets one line for each."""
-    row = {key: value for key, value in row.items() if key != "merge_effect"}  # stderr has it
+    # node_client.py has already printed `merge_effect` on standard error.
+    row = {key: value for key, value in row.items() if key != "merge_effect"}
     widest = max((width(key) for key in row), default=0)
     return "".join(
         _line(["" if at else key, visible(cell(entry))], [widest, 0])
@@ -117,8 +118,10 @@ def _entries(value: object) -> Sequence[object]:
     return [value]
 
 
-def fitted(rows: Sequence[Row], columns: Sequence[Column], room: int) -> dict[Column, int]:
-    """Choose the columns for a terminal of width `room`, and the width of each."""
+def _fitted_widths(
+    rows: Sequence[Row], columns: Sequence[Column], terminal_width: int
+) -> dict[Column, int]:
+    """Choose the columns that fit into the terminal, and the width of each."""
     widths = {
         column: max([width(column.title), *(width(column.cell(row)) for row in rows)])
         for column in columns
@@ -129,20 +132,22 @@ def fitted(rows: Sequence[Row], columns: Sequence[Column], room: int) -> dict[Co
         return sum(cells) + len(GAP) * (len(widths) - 1)
 
     for column in sorted(columns, key=lambda column: -column.spare):
-        if column.spare and needed(FREE_WANTED) > room:
+        if column.spare and needed(FREE_PREFERRED_WIDTH) > terminal_width:
             del widths[column]
     free = [column for column in widths if column.free]
     for column in free:
-        widths[column] = min(widths[column], max(FREE_LEAST, (room - needed(0)) // len(free)))
+        widths[column] = min(
+            widths[column], max(FREE_MIN_WIDTH, (terminal_width - needed(0)) // len(free))
+        )
     return widths
 
 
-def rich_table(rows: Sequence[Row], columns: Sequence[Column], room: int) -> Table:
+def rich_table(rows: Sequence[Row], columns: Sequence[Column], terminal_width: int) -> Table:
     """Build a table for a terminal. Free text is cut; handles and ids wrap and are never cut."""
     from rich.table import Table
     from rich.text import Text
 
-    widths = fitted(rows, columns, room)
+    widths = _fitted_widths(rows, columns, terminal_width)
     table = Table(box=None, pad_edge=False, header_style="bold")
     for column, size in widths.items():
         if column.free:

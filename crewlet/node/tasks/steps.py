@@ -21,25 +21,28 @@ from crewlet.turns.durable.rows import SAME_TASK, STEPS, StepRow, TaskSteps, tas
 def is_row_of(row: TaskRow | None, task: TaskRef) -> bool:
     """Whether `row` belongs to this task, and not to a later task that has reused its id.
 
-    A row that is newer than the task by SAME_TASK or more is a later task's. A retried task is the
-    exception, because the retry has renewed its row's time. If it fails again, `failed_at` has the
-    time of its message.
+    `row.since` is the time under which the row's steps are stored, so it decides if it is set.
+    Otherwise a row that is newer than the task by SAME_TASK or more is a later task's. But a retry
+    (`replayed`) renews `row.at`, so a retried row always matches. If the retry fails too, the
+    task's own time is in `failed_at`.
     """
     if row is None:
         return False
     if row.since is not None:
         return abs(row.since - task.at) < SAME_TASK
-    if row.replayed or row.at is None or not row.id:  # a consult's id is never used again
+    # A row without `id` is that of a colleague's consult, whose event id is never used again.
+    if row.replayed or row.at is None or not row.id:
         return True
     return min(row.at, row.failed_at or row.at) - task.at < SAME_TASK
 
 
 async def stored_steps(store: Store, handle: str, event_id: str, row: TaskRow | None) -> TaskSteps:
-    """Return the rows of the task that has this id now. Raises StoreUnavailable."""
+    """Return the steps of the task that has this id now. Raises StoreUnavailable."""
     keys = await archive_of(store).names(STEPS.bucket, task_prefix(handle, event_id))
     tasks = (task_of(key, event_id) for key in keys if ".signal" not in key)
     task = max(tasks, key=lambda one: one.at, default=None)
     if task is None or not (row is None or is_row_of(row, task)):
+        # The task has no steps yet. If its time is unknown too, the key "..0" gives the time 0.
         at = row and (row.since or row.due_at or row.at)
         task = TaskRef(event_id, at) if at else task_of("..0", event_id)
     return TaskSteps(store, handle, task, keys)
@@ -87,7 +90,7 @@ class EndedSteps:
         step = row.value
         if step.task in self._open_ids:
             return True
-        if not is_named(step.task):
+        if not is_named(step.task):  # no row: it was sent without an id, and is no consult
             return False
         if self._last_read[0] != step.task:  # the steps of a task mostly lie side by side
             self._last_read = (step.task, await self._rows.get(step.task))

@@ -3,8 +3,9 @@
 The rows cannot simply expire, because work that is still open needs them at any age. So every six
 hours one node collects the open work (`open_work`), and erases the old rows of all other work.
 
-A task's result is erased first, and then its row. If a crash leaves the row behind, `ids` still
-frees the task's id. A result that was left behind would answer a new task with the same id.
+The ledger has a row for each handled message, with the result if the message was a task. That is
+erased first, and then the task's own row. If a crash leaves the task's row behind, ids.py still
+frees its id. A result that was left behind would answer a new task with the same id.
 """
 
 import asyncio
@@ -116,11 +117,11 @@ class Sweeps:
 
 async def _sweep_if_overdue(host: TaskHost) -> None:
     """Sweep if the ledger's oldest row is OVERDUE."""
-    first = None
+    oldest = None
     with suppress(*OUTAGES):  # the broker may have stopped first, which needs no warning
         async with asyncio.timeout(OVERDUE_CHECK_TIMEOUT_S):
-            first = await first_row(host.store, WORKED)
-    if first is not None and first.value.completed_at + OVERDUE < host.clock.now():
+            oldest = await first_row(host.store, WORKED)
+    if oldest is not None and oldest.value.completed_at + OVERDUE < host.clock.now():
         async with asyncio.timeout(SWEEP_AT_STOP_TIMEOUT_S):
             await sweep(host)
 
@@ -129,7 +130,7 @@ async def sweep(host: TaskHost) -> None:
     """Erase all old rows that no open work needs. Raises one of OUTAGES, and may be repeated."""
     now = host.clock.now()
     await erase_covered_values(host.store)
-    await _delete_returned_timers(host)
+    await _delete_reappeared_timers(host)
     # Read the inquiries' index before the open work, or a new entry would seem to be of ended work.
     links = await LINKS.readable(host.store)
     work = await open_work(host.broker, host.open_ids())
@@ -143,7 +144,7 @@ async def sweep(host: TaskHost) -> None:
         await erase_deleted(host.store, bucket, now)
 
 
-async def _delete_returned_timers(host: TaskHost) -> None:
+async def _delete_reappeared_timers(host: TaskHost) -> None:
     """Delete again the timers of cancelled tasks that have reappeared.
 
     A deleted value reappears when its tombstone expires, unless a node has erased the value first.
@@ -168,9 +169,9 @@ class _EndedWork:
         self._long_tasks: list[tuple[str, str]] = []
         """The seat and event id of each task whose row is erased long after its first send.
 
-        The ordered scan of the steps may miss those of such a task, so they are erased one by one.
+        `EndedSteps.erase` may miss the steps of such a task, so they are erased task by task.
         """
-        self._tasks: set[str] = set()
+        self._rows_to_check: set[str] = set()
         """The tasks of which a ledger row was erased. Their own rows may still be there."""
 
     async def erase(self, links: Sequence[Row[list[str]]]) -> None:
@@ -180,7 +181,7 @@ class _EndedWork:
         await InquiryStore(store).erase_ended(links, self._work.ids)
         task_rule = Rule(task_rows.ROWS, KEPT, lambda one: one.at, self._visit_task_row)
         await erase_ended(store, task_rule, self._now)
-        await self._erase_rows_of(list(self._tasks))
+        await self._erase_rows_of(list(self._rows_to_check))
         await self._steps.erase()
         for handle, task in self._long_tasks:
             await self._steps.erase_of(handle, task)
@@ -188,8 +189,9 @@ class _EndedWork:
     async def _erase_rows_of(self, tasks: Collection[str]) -> None:
         """Erase the old rows of these tasks, which are read one by one.
 
-        The ordered scan can miss them: a row that was written late, or was still needed at an
-        earlier sweep, lies behind younger rows.
+        `erase_ended` can miss them, because it scans in the order of the writes and stops at the
+        first young row. A row that was written late, or was still needed at an earlier sweep, lies
+        behind that one.
         """
         for task in tasks:
             entry = await task_rows.ROWS.read(self._store, task)
@@ -199,13 +201,13 @@ class _EndedWork:
                 await task_rows.ROWS.discard(self._store, task, entry.revision)
 
     async def _visit_ledger_row(self, entry: Row[LedgerRow]) -> bool:
-        """Return True if an old row of the ledger must stay. Otherwise add its task to `_tasks`."""
+        """Return True if an old row of the ledger must stay. If not, note its task, if any."""
         ledger_row = entry.value
         message = message_of(ledger_row.event_id)
         if message in self._work.ids:
             return True
-        if is_named(message):
-            self._tasks.add(message)
+        if is_named(message):  # a task with an id or a consult, which has a row of its own
+            self._rows_to_check.add(message)
             return False
         # A feature may record, under an id of its own, that a turn has read a waiting message. So a
         # row stays while its seat's inbox has a message that is at least as old.
@@ -216,10 +218,10 @@ class _EndedWork:
     async def _visit_task_row(self, entry: Row[TaskRow]) -> bool:
         """Return True if a task's old row must stay: the task is open, or its result is stored.
 
-        It also takes the task out of `_tasks`, and adds it to `_long_tasks` if it has lasted long.
+        It also takes the task out of `_rows_to_check`, and adds a long one to `_long_tasks`.
         """
         row = entry.value
-        self._tasks.discard(entry.key)
+        self._rows_to_check.discard(entry.key)
         if entry.key in self._work.ids:
             return True
         if await self._ledger.with_result(row.handle, entry.key) is not None:

@@ -1,4 +1,9 @@
-"""Answers a question from this node's event store."""
+"""Answers a question from this node's event store.
+
+A reply has a size limit. `fitting` counts the leading entries that fit, and `lightened` shrinks a
+list of events until it fits. Each successful reply also lists the `gaps`: the periods for which the
+store may lack events.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -48,7 +53,7 @@ MAX_GAPS: Final = 50
 ENVELOPE_BYTES: Final = 32 * 1024
 """The part of a reply that is reserved for its gaps and small fields."""
 
-SUMS_S: Final = 0.5
+MAX_SUMMING_S: Final = 0.5
 """After this time, a node sums no further conversations; they go to the next page."""
 
 TITLE_CHARS: Final = 100
@@ -60,7 +65,7 @@ log = structlog.get_logger(__name__)
 
 
 class LocalHistory:
-    """Turns a `Question` into a `Reply` of at most `room` bytes, plus its envelope.
+    """Turns a `Question` into a `Reply` of at most `max_bytes`, plus its envelope.
 
     A question called `rows` is answered by the method `_rows`, and so on. A page that does not fit
     is cut, and its `stop` says where the next one goes on. A `TurnFact` is a turn's start, its end
@@ -71,11 +76,11 @@ class LocalHistory:
         self,
         store: EventStore,
         monotonic: Callable[[], float],
-        room: int = MAX_REPLY_BYTES - ENVELOPE_BYTES,
+        max_bytes: int = MAX_REPLY_BYTES - ENVELOPE_BYTES,
     ) -> None:
         self._store = store
         self._monotonic = monotonic
-        self._room = room
+        self._max_bytes = max_bytes
 
     async def serve(self, body: bytes) -> bytes:
         """Answer another node. A refusal is a reply too, so that the asker does not wait."""
@@ -120,7 +125,7 @@ class LocalHistory:
 
     async def _rows(self, question: Question) -> Reply:
         rows, stop = await self._page(question)
-        if (count := fitting(rows, self._room)) < len(rows):
+        if (count := fitting(rows, self._max_bytes)) < len(rows):
             rows, stop = rows[:count], rows[count - 1].key
         return Reply(version=VERSION, rows=tuple(rows), stop=stop)
 
@@ -129,7 +134,7 @@ class LocalHistory:
         events: list[StoredEvent] = []
         for at in range(0, len(rows), KEYS_AT_ONCE):
             events += await self._store.bodies([row.key for row in rows[at : at + KEYS_AT_ONCE]])
-            if (count := fitting(events, self._room)) < len(events):
+            if (count := fitting(events, self._max_bytes)) < len(events):
                 events, stop = events[:count], events[count - 1].row.key
                 break
         return Reply(version=VERSION, events=tuple(map(_sendable, events)), stop=stop)
@@ -137,12 +142,12 @@ class LocalHistory:
     async def _events(self, question: Question) -> Reply:
         found = [await self._store.event(id, question.floor) for id in question.ids]
         events = [_sendable(event) for event in found if event is not None]
-        kept = lightened(events, self._room) if len(question.ids) > 1 else events
+        kept = lightened(events, self._max_bytes) if len(question.ids) > 1 else events
         return Reply(version=VERSION, events=tuple(kept))
 
     async def _trace(self, question: Question) -> Reply:
         events, omitted = await self._store.trace(question.ids[0], question.floor)
-        kept = lightened(events, self._room)
+        kept = lightened(events, self._max_bytes)
         return Reply(version=VERSION, events=tuple(kept), omitted=omitted + len(events) - len(kept))
 
     async def _counts(self, question: Question) -> Reply:
@@ -155,7 +160,7 @@ class LocalHistory:
         keys, stop = await self._store.turn_starts(
             question.filter, question.before, question.limit, question.floor
         )
-        if (count := fitting(keys, self._room)) < len(keys):
+        if (count := fitting(keys, self._max_bytes)) < len(keys):
             keys, stop = keys[:count], keys[count - 1]
         return Reply(version=VERSION, keys=tuple(keys), stop=stop)
 
@@ -165,28 +170,28 @@ class LocalHistory:
     async def _facts(self, question: Question) -> Reply:
         found = turns.by_turn(await self._facts_of(question.ids, question.floor))
         facts_by_turn = [found.get(id, []) for id in question.ids]
-        covered = fitting(facts_by_turn, self._room)
+        covered = fitting(facts_by_turn, self._max_bytes)
         facts = tuple(fact for turn_facts in facts_by_turn[:covered] for fact in turn_facts)
         return Reply(version=VERSION, facts=facts, covered=covered)
 
     async def _turn(self, question: Question) -> Reply:
         events = await self._store.turn_events(question.ids, question.floor)
         facts = tuple(turns.facts_of(events))
-        kept = lightened(without_middle(events, MAX_ROWS), self._room - size(facts))
+        kept = lightened(without_middle(events, MAX_ROWS), self._max_bytes - size(facts))
         omitted = len(events) - len(kept)
         return Reply(version=VERSION, facts=facts, events=tuple(kept), omitted=omitted)
 
     async def _conversations(self, question: Question) -> Reply:
-        """Sum as many of the conversations in `ids` as time and room allow."""
+        """Sum as many of the conversations in `ids` as the time and size limits allow."""
         parts: list[tuple[ConversationSubtotal | None, ChatTitle | None]] = []
-        until = self._monotonic() + SUMS_S
+        until = self._monotonic() + MAX_SUMMING_S
         for key in question.ids:
             wanted = replace(question.filter, conversation=key)
             subtotal = await self._store.conversation(wanted, question.floor)
             parts.append((subtotal, await self._title(wanted, question.floor)))
             if self._monotonic() > until:
                 break
-        covered = fitting(parts, self._room)
+        covered = fitting(parts, self._max_bytes)
         subtotals = tuple(subtotal for subtotal, _ in parts[:covered] if subtotal)
         titles = tuple(title for _, title in parts[:covered] if title)
         return Reply(version=VERSION, conversations=subtotals, titles=titles, covered=covered)
@@ -212,10 +217,10 @@ class LocalHistory:
         wanted = question.filter
         since = wanted.since or moment(question.floor)
         sums = await self._store.spend(since, wanted.until or moment(question.instant), wanted.seat)
-        if size(sums) <= self._room:
+        if size(sums) <= self._max_bytes:
             return Reply(version=VERSION, sums=tuple(sums))
         sums = spend.ranked(sums)
-        count = fitting(sums, self._room)
+        count = fitting(sums, self._max_bytes)
         kept = tuple(spend.capped(sums, count))
         return Reply(version=VERSION, sums=kept, omitted=len(sums) - count)
 

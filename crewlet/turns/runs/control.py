@@ -84,28 +84,32 @@ class RunControl:
         return Ack()
 
     async def _apply(self, handle: str, event: Event, change: notices.Said) -> None:
-        if arrived := event.extra(notices.ARRIVED, tuple[str, str], None):
-            await self._waits.look(handle, *arrived)
+        """Act on a task's new signal, on a cancel, or else on a run's result or question."""
+        if new_signal := event.extra(notices.ARRIVED, tuple[str, str], None):
+            await self._waits.look(handle, *new_signal)
         elif (cancel := event.extra(notices.CANCELS, tuple[str, str], None)) and self.cancel:
             await self.cancel(handle, *cancel)
         else:
             await self._report(handle, event.value("run_id", str, ""), change)
 
-    async def _report(self, handle: str, run_id: str, given: notices.Said) -> None:
+    async def _report(self, handle: str, run_id: str, change: notices.Said) -> None:
+        """Apply a result or a question to its run, or store a result that has come early."""
         stored = self._active.get(handle, run_id) or await self._store.get(handle, run_id)
         run = stored.run if stored else None
-        if run and run.waits:  # its time has come, as a node has seen that does not have the seat
+        if run and run.waits:
+            # The run's handler sleeps or waits for a signal. Another node has seen that the wait
+            # is due, and has sent this message because only the seat's node can end the run.
             self._waits.end_soon(run)
-        elif isinstance(given, Ended) and _is_early(given, run):
-            after = run.end.at if run and run.end else None
-            await self.early.add(handle, EarlyResult(run_id, given, after))
+        elif isinstance(change, Ended) and _is_early(change, run):
+            earlier_run_ended_at = run.end.at if run and run.end else None
+            await self.early.add(handle, EarlyResult(run_id, change, earlier_run_ended_at))
             # The turn may have opened the run during that write, and looked for results before it.
             if opened := self._active.get(handle, run_id):
                 await self.end_if_reported(opened.run)
         else:
-            if run and isinstance(given, Ended):
-                await self.end_if_reported(run)  # the first result counts
-            await self._change(handle, run_id, given)
+            if run and isinstance(change, Ended):
+                await self.end_if_reported(run)  # an early result wins over this one
+            await self._change(handle, run_id, change)
 
     async def end_if_reported(self, run: Run) -> None:
         """End an open run if its result was reported early. Raises StoreUnavailable."""
@@ -132,7 +136,11 @@ class RunControl:
 
 
 def _is_early(change: Ended, run: Run | None) -> bool:
-    """Whether this result may be for a run that is yet to be opened under the id of `run`."""
+    """Whether this result may be for a run that is yet to be opened.
+
+    Run ids can be used again. So that is also the case if `run`, which has this id, is finished
+    (`told`) with a different result.
+    """
     if is_derived(change.notice.id):  # the node's own time-out, which was for an earlier run
         return False
     return run is None or (run.told and run.end is not None and run.end.id != change.notice.id)

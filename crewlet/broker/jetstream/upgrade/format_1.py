@@ -1,17 +1,23 @@
 """Migrates the seats' stream in place from storage format 1 to format 2.
 
-Format 1 has `interest` retention and a durable for each mailbox. The steps are:
+Format 1 has `interest` retention and a durable consumer for each mailbox. Format 2 has no such
+durables: a marker message shows that a mailbox exists, and a seat's owner deletes each message that
+it has settled. Any other group that reads a seat's topic gets a copy in a stream of its own.
+
+The steps are:
 
 1. Refuse while a node or a reader of format 1 runs.
 2. Change the retention to `limits`. From here on, code of format 1 refuses the stream.
-3. Convert every topic: markers, copies for other groups, deletion of settled messages, attempts.
+3. Convert every topic: write its markers, create the copies, delete its settled messages, and
+   record a delivery attempt for the delivered ones that are not settled.
 4. Delete the durables.
 5. Write the format into the stream's metadata.
 
 There is no lock, so a killed node delays no other. Instead each write is safe to repeat at any
 later time, even beside a running fleet: it creates only what is absent, deletes single messages
 that were settled, or deletes a durable whose name format 2 does not use. No durable is deleted
-before every topic is converted, so a listing is either complete or has nothing left to convert.
+before every topic is converted, so a list of the durables is either complete or has nothing left to
+convert.
 """
 
 import asyncio
@@ -67,7 +73,7 @@ RETRY_S: Final = 0.25
 GIVE_UP_S: Final = 30.0
 """How long one piece of work is repeated after its first failure: longer than an election."""
 
-NAMED_READERS: Final = 5
+MAX_LISTED_READERS: Final = 5
 
 log = structlog.get_logger(__name__)
 
@@ -124,7 +130,7 @@ class Format1Migration:
         compare(self._topology.seats(), self._config(present, UNFINISHED))
         await check_permissions(self._api, updated=RESHAPED, purged=PURGED)
         await self._refuse_older_nodes()
-        listed = await _each("read", await self._old.list(), self._old.read)
+        listed = await _run_in_batches("read", await self._old.list(), self._old.read)
         durables = [one for one in listed if one is not None]
         _refuse_readers(durables)
         if present["retention"] == "interest":
@@ -164,13 +170,13 @@ class Format1Migration:
         by_topic: dict[str, list[Durable]] = defaultdict(list)
         for durable in durables:
             by_topic[durable.mailbox.topic].append(durable)
-        await _each("convert", list(by_topic.values()), self._convert)
-        await _each("delete", durables, self._delete)
+        await _run_in_batches("convert", list(by_topic.values()), self._convert)
+        await _run_in_batches("delete", durables, self._delete)
 
     async def _convert(self, listed: Sequence[Durable]) -> None:
-        """Store what the durables of one topic know in the way of format 2."""
+        """Do step 3 for the durables of one topic. `own` is that of the seat's own mailbox."""
         own = None
-        others = []
+        other_groups = []
         for durable in [await self._old.refresh(one) for one in listed]:
             await self._seats.mark(durable.mailbox)
             reached("migration_after_marker")
@@ -179,17 +185,17 @@ class Format1Migration:
             else:
                 await self._copies.create(durable.mailbox, await self._old.first_open(durable))
                 reached("migration_after_copy")
-                others.append(durable)
+                other_groups.append(durable)
         if own is None:
             await self._delete_messages(
-                await self._unowned_messages(listed[0].mailbox.topic), others
+                await self._unowned_messages(listed[0].mailbox.topic), other_groups
             )
             return
         delivered = await self._old.stored(own.mailbox.topic, own.delivered)
         if not delivered or await self._made_after_marker(own):
             return
         unsettled = await self._old.unsettled(own, delivered)
-        await self._delete_messages(sorted(set(delivered) - set(unsettled)), others)
+        await self._delete_messages(sorted(set(delivered) - set(unsettled)), other_groups)
         await self._record_attempts(own.mailbox.topic, unsettled)
 
     async def _made_after_marker(self, durable: Durable) -> bool:
@@ -208,13 +214,15 @@ class Format1Migration:
         own = mailbox_of(topic)
         return [] if own is not None and await self._seats.has_marker(own) else stored
 
-    async def _delete_messages(self, positions: Sequence[int], others: Sequence[Durable]) -> None:
+    async def _delete_messages(
+        self, positions: Sequence[int], other_groups: Sequence[Durable]
+    ) -> None:
         """Delete each message once the other groups' copies have stored it."""
         for start in range(0, len(positions), MAX_CONCURRENT_REQUESTS):
-            some = positions[start : start + MAX_CONCURRENT_REQUESTS]
-            for other in others:
-                await self._wait_until_copied(other, some[-1])
-            await asyncio.gather(*map(self._seats.delete_message, some))
+            chunk = positions[start : start + MAX_CONCURRENT_REQUESTS]
+            for other in other_groups:
+                await self._wait_until_copied(other, chunk[-1])
+            await asyncio.gather(*map(self._seats.delete_message, chunk))
             reached("migration_after_settled")
 
     async def _wait_until_copied(self, other: Durable, position: int) -> None:
@@ -273,15 +281,19 @@ def _refuse_readers(durables: Sequence[Durable]) -> None:
     An EventQueue holds no lease, so only its waiting pull shows that it runs.
     """
     if read := [str(one.mailbox) for one in durables if one.waiting_pulls]:
-        more = f" and {len(read) - NAMED_READERS} more" if len(read) > NAMED_READERS else ""
+        more = (
+            f" and {len(read) - MAX_LISTED_READERS} more" if len(read) > MAX_LISTED_READERS else ""
+        )
         raise BrokerRefused(
             f"the broker's data must be migrated to storage format {FORMAT}, but a program with an "
-            f"older version of crewlet still reads {', '.join(read[:NAMED_READERS])}{more}; "
+            f"older version of crewlet still reads {', '.join(read[:MAX_LISTED_READERS])}{more}; "
             "stop that program, then start this one again"
         )
 
 
-async def _each[T, R](step: str, items: Sequence[T], work: Callable[[T], Awaitable[R]]) -> list[R]:
+async def _run_in_batches[T, R](
+    step: str, items: Sequence[T], work: Callable[[T], Awaitable[R]]
+) -> list[R]:
     """Do the work for all items and log the progress. The first error ends it.
 
     It runs in batches: the server answers requests for information only while no change is
@@ -289,8 +301,8 @@ async def _each[T, R](step: str, items: Sequence[T], work: Callable[[T], Awaitab
     results: list[R] = []
     log_at = time.monotonic() + LOG_EVERY_S
     for start in range(0, len(items), MAX_CONCURRENT_REQUESTS):
-        some = items[start : start + MAX_CONCURRENT_REQUESTS]
-        tasks = [asyncio.create_task(_with_retries(work, item)) for item in some]
+        chunk = items[start : start + MAX_CONCURRENT_REQUESTS]
+        tasks = [asyncio.create_task(_with_retries(work, item)) for item in chunk]
         batch = asyncio.gather(*tasks)
         try:
             while not batch.done():

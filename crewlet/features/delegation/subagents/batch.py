@@ -99,8 +99,8 @@ class _Batch:
         self._session = session
         self._chain = chain
         self._tools = {tool.name: definition_of(tool) for tool in tools}
-        how = f"{HELPER_PROMPT}\n\n{instructions_of(tools)}".strip()
-        self._system = prompt.system_text(turn, spec.system, (), how)
+        instructions = f"{HELPER_PROMPT}\n\n{instructions_of(tools)}".strip()
+        self._system = prompt.system_text(turn, spec.system, (), instructions)
         self._limits = Limits(rounds=MAX_ROUNDS, tokens=spec.max_tokens, usd=spec.max_cost_usd)
         log = session.log
         self._turn_total_before = progress_in(log.messages[log.turn_index :]) or Progress()
@@ -110,7 +110,7 @@ class _Batch:
     def _spend(self) -> Spend:
         return state_of(self._turn).spend() or Spend()
 
-    def _is_spent(self) -> bool:
+    def _is_near_limit(self) -> bool:
         """Whether the turn is so near its limit of tokens or cost that the sub-agents must stop.
 
         The rest is kept for the seat's own answer.
@@ -127,10 +127,9 @@ class _Batch:
         """Run one sub-agent as a phase of the turn, and return its report."""
         async with self._turn.phase(PHASE) as phase:
             try:
-                status, text = await self._work(task)
-            # The budget is used up. The seat's own next request gets the same error, and handles
-            # it.
+                status, text = await self._run_loop(task)
             except SeatBlocked as error:
+                # The budget is used up. The seat's own next request will fail and handle that.
                 status = "budget"
                 text = str(error)
             if status not in ("done", "parked"):
@@ -140,16 +139,17 @@ class _Batch:
         ended = SubagentTask(status=status, rounds=len(phase.rounds), spend=phase.spend)
         return Report(ended, text, self._parked)
 
-    async def _work(self, task: str) -> tuple[str, str]:
+    async def _run_loop(self, task: str) -> tuple[str, str]:
         """Run the model loop for one task. Return the status and the report or the reason."""
         messages = [hint(task)]
         for rounds_left in reversed(range(MAX_ROUNDS)):
             self._turn.checkpoint()
-            if self._is_spent():
+            if self._is_near_limit():
                 return "limit", "The turn has nearly reached its limit of tokens or cost."
             has_results = any(one["role"] == "tool" for one in messages)
-            room = room_bytes(self._chain.context_tokens) - self._fixed_bytes()
-            is_last = not rounds_left or (has_results and bytes_of(messages) > room)
+            # Once the tool results nearly fill the context, the sub-agent must write its report.
+            max_bytes = room_bytes(self._chain.context_tokens) - self._fixed_bytes()
+            is_last = not rounds_left or (has_results and bytes_of(messages) > max_bytes)
             reply = await (self._ask_for_report if is_last else self._ask)(messages)
             if has_results and not is_last and _may_be_too_long(reply):
                 is_last = True
@@ -192,8 +192,8 @@ class _Batch:
         refused as too long, the messages are halved. `was_refused` says that this has happened once
         already.
         """
-        room = full_bytes(self._chain.context_tokens) - self._fixed_bytes()
-        fitted = cut_to(messages, min(room, bytes_of(messages) / (1 + was_refused)))
+        max_bytes = full_bytes(self._chain.context_tokens) - self._fixed_bytes()
+        fitted = cut_to(messages, min(max_bytes, bytes_of(messages) / (1 + was_refused)))
         while _may_be_too_long(
             reply := await self._ask([*fitted, hint(LAST_ROUND_PROMPT)], final=True)
         ):
@@ -211,5 +211,5 @@ class _Batch:
             return ToolResult(f"You have only these tools: {', '.join(self._tools)}.", failed=True)
         # The call gets a new id. Model servers repeat ids, so it could be taken for an open call of
         # the seat's own model.
-        own = structs.replace(call, id=f"subagent-{secrets.token_hex(8)}")
-        return await self._session.call(own, context=messages)
+        with_new_id = structs.replace(call, id=f"subagent-{secrets.token_hex(8)}")
+        return await self._session.call(with_new_id, context=messages)

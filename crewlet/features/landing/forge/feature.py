@@ -84,9 +84,8 @@ async def _poll_often(forges: Forges, alarm: FailureTracker, lease: SeatLease) -
     sweep_at = clock.monotonic() + times.FIRST_SWEEP_S
     try:
         while True:
-            wakeups = (
-                forges.wakeups
-            )  # a counter; if it rises, `wait_for_next_read` below ends early
+            # If a webhook raises this counter meanwhile, `wait_for_next_read` below ends early.
+            wakeups = forges.wakeups
             seats = [first for first, *_ in seats_by_repository(forges.host.company()).values()]
             if reasons := [why for seat in seats if (why := await _poll(forges, seat, lease))]:
                 alarm.failed(reasons[0])

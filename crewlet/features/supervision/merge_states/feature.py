@@ -54,31 +54,38 @@ MAX_REMEMBERED_MESSAGES: Final = 100
 
 
 class NodeStates(MergeStates):
+    """Passes calls on to the `MergeStateService`, which reads and caches the states.
+
+    The service is created on first use. The checks here keep it from being imported and asked for
+    the many messages that cannot affect any item.
+    """
+
     def __init__(self, host: Host) -> None:
         self._host = host
         self._recorder = host.use(Recorder)
-        self._states: MergeStateService | None = None
+        self._service: MergeStateService | None = None
         self.changed = asyncio.Event()
         self.revised = asyncio.Event()
         self._posting = BackgroundRetrier("merge-effect", host.closers)
-        self._answered: deque[str] = deque(maxlen=MAX_REMEMBERED_MESSAGES)
+        self._answered_ids: deque[str] = deque(maxlen=MAX_REMEMBERED_MESSAGES)
 
     def _in_use(self) -> MergeStateService | None:
         """Return the service, or None if the company has no tracker or merges nothing."""
         has_tracker = any(one.name == TRACKER for one in self._host.state_logs.domains())
         if not (has_tracker and self._host.company().has_merges):
             return None
-        if self._states is None:
+        if self._service is None:
             from crewlet.features.supervision.merge_states.service import MergeStateService
 
-            self._states = MergeStateService(self._host, self.changed)
-            # A watch would report this node's own writes only after the command has returned.
-            self._recorder.listeners.append(self._states.cache.note_row)
-        return self._states
+            self._service = MergeStateService(self._host, self.changed)
+            # Tell the cache of this node's own writes at once. The store's watch would report them
+            # only after the person's command has returned.
+            self._recorder.listeners.append(self._service.cache.note_row)
+        return self._service
 
     @override
     async def of(self, keys: Sequence[str]) -> Mapping[str, MergeState]:
-        return await states.of(keys) if (states := self._in_use()) else {}
+        return await service.of(keys) if (service := self._in_use()) else {}
 
     @override
     async def watch(self, verb: str, args: Mapping[str, object]) -> Effect | None:
@@ -88,64 +95,69 @@ class NodeStates(MergeStates):
         if verb == "send" and not args["automerge"]:
             has_keys = mentions.keys_of(text, self._host.company())
             name = str(args["conversation"]).removeprefix(CHAT)
-            has_work = self._has_work(str(args["handle"]), name and CHAT + name)
+            has_work = self._may_have_work(str(args["handle"]), name and CHAT + name)
             if not (has_keys or has_work or AUTOMERGE in text):
                 return None  # most tasks bear on no item
-        return await states.watch(verb, args) if (states := self._in_use()) else None
+        return await service.watch(verb, args) if (service := self._in_use()) else None
 
     async def catch_up(self) -> None:
-        if self._states is not None and (states := self._in_use()):
-            await states.catch_up()
+        """Refresh the cached states, if any were ever asked for."""
+        if self._service is not None and (service := self._in_use()):
+            await service.catch_up()
 
     async def follow(self, company: Company) -> None:
         self.revised.set()
 
     async def read_ahead(self) -> None:
+        """Fill the cache before a list asks for it, if there are more than MANY_ITEMS."""
         if not self._host.company().has_merges:
             return
         from crewlet.features.work.tracker.reads.ancestry import OPEN_ITEMS, listed_by
 
         has_many = len(await listed_by(self._host.state_logs, OPEN_ITEMS)) > MANY_ITEMS
-        if has_many and (states := self._in_use()):
-            await states.catch_up()
+        if has_many and (service := self._in_use()):
+            await service.catch_up()
 
-    def _has_work(self, handle: str, conversation: str) -> bool:
-        """Whether work may descend from the conversation."""
+    def _may_have_work(self, handle: str, conversation: str) -> bool:
+        """Whether any work may have begun in the conversation, so that a message can hold it."""
         return bool(conversation) and self._recorder.has_act_log(handle, conversation)
 
     def on_message(self, topic: str, event: Event) -> None:
-        """Note a message to a seat, which counts while it waits, and reply to one from a chat."""
+        """Tell the cache of a message to a seat, because even an unread one can change a state.
+
+        If a person wrote it in a chat, reply there with its effect on the merge states.
+        """
         if event.type not in (types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION):
             return
         company = self._host.company()
         if not company.has_merges or not (seat := topics.handle_of(topic)):
             return
         conversation = conversation_identity(event)
-        if self._states is not None and conversation:
+        if self._service is not None and conversation:
             key = IN_CONVERSATIONS.stored_key(conversation_key(seat, conversation))
-            self._states.cache.note_change(key)
+            self._service.cache.note_change(key)
         act = act_of(event, company, if_said=True) if event.source in CHATS else None
-        if act is None or not act.person or act.id in self._answered:
+        if act is None or not act.person or act.id in self._answered_ids:
             return
-        may_affect_work = self._has_work(seat, conversation) or mentions.keys_in(
+        may_affect_work = self._may_have_work(seat, conversation) or mentions.keys_in(
             event, seat, company
         )
-        if (may_affect_work or AUTOMERGE in act.said) and (states := self._in_use()):
+        if (may_affect_work or AUTOMERGE in act.said) and (service := self._in_use()):
             from crewlet.features.supervision.merge_states import notices
 
-            self._answered.append(act.id)
-            reply = partial(notices.in_chat, self._host, states, seat, event, act)
+            self._answered_ids.append(act.id)
+            reply = partial(notices.in_chat, self._host, service, seat, event, act)
             self._posting.start(reply, waits_s=(0.0,))
 
     async def on_tracker_change(self, delivery: Delivery) -> None:
         """Reply to a person's change of an item, if it has come from a forge."""
         has_forge = any(spec.forge for spec in self._host.company().workspaces.values())
-        is_persons = delivery.role == OPERATOR and delivery.changes
-        if has_forge and is_persons and (states := self._in_use()):
+        is_change_by_person = delivery.role == OPERATOR and delivery.changes
+        if has_forge and is_change_by_person and (service := self._in_use()):
             from crewlet.features.supervision.merge_states import notices
 
             with suppress(LogRefusal, Rejected):  # an error must not hold up the waking of seats
-                await notices.on_forge(self._host, states, delivery)
+                await notices.on_forge(self._host, service, delivery)
 
 
 async def setup(host: Host) -> Parts:

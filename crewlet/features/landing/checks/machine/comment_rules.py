@@ -5,6 +5,8 @@
 - Courtesy, such as "Thanks!", does nothing.
 - Any other comment is a possible objection (`words`), and voids an earlier approval.
 
+The work's stored state is its `Landing`, and each comment comes as an `Act` named `post`.
+
 Comments on the item, on its issue and on its pull request count alike. No comment's meaning depends
 on another.
 """
@@ -60,19 +62,24 @@ def with_effect_on_merge(
     earlier_effect = next(
         (one.effect for one in landing.handled_comments if one.position == post.position), None
     )
-    handled = earlier_effect or _handled(landing, context, post, parsed, is_asked=is_asked)
+    handled = earlier_effect or _handling_of(landing, context, post, parsed, is_asked=is_asked)
+    # `handled` says what the node does with the comment, and `effect` what it means for the merge.
+    # They can differ for `words` and `answer`, so that an objection is not lost. A refusal is still
+    # a `no`, and a comment that also answers a question on the item is still `words`.
     effect: Effect = "no" if parsed.meaning == "no" else "words"
     if handled != "words" and (handled != "answer" or (parsed.meaning != "no" and not is_asked)):
         effect = handled
     return replace(post, effect=effect, handled_as=handled)
 
 
-def _handled(
+def _handling_of(
     landing: Landing, context: CommentContext, post: Act, parsed: ParsedComment, *, is_asked: bool
 ) -> CommentEffect:
     """Decide what the node does with one comment. The first case that applies decides."""
     is_approver = post.by in context.approvers
     if parsed.meaning == "courtesy":
+        # It may still be an objection if it answers a question, or if its writer adds `automerge`
+        # without being an approver.
         return "words" if is_asked or (parsed.automerge and not is_approver) else "courtesy"
     if parsed.meaning not in ("go-ahead", "no") or not is_approver:
         return "words"

@@ -1,11 +1,13 @@
 """Gives each branch of an earlier release the landing that this release would have stored.
 
+A `Landing` is the stored state of one branch on its way to a merge.
+
 | Release | What it has stored |
 |---|---|
 | up to 0.3.0 | nothing; only its name ties a branch to its item |
 | 0.3.1 | an item's `=work` row, and a request to merge that names no landing |
 | up to 0.7.0 | a landing, but not that its passed work would be forgotten |
-| up to 0.11.0 | a landing, but not which acts its request has quoted |
+| up to 0.11.0 | a landing, but not which objections its request to merge has quoted |
 """
 
 from contextlib import suppress
@@ -60,7 +62,7 @@ class Converter:
         host = self._host
         searched = await SEARCHED.keys(host.store)
         for landing in await self._store.scan():
-            await self._complete(landing, was_searched=landing.seat in searched)
+            await self._fill_in(landing, was_searched=landing.seat in searched)
         recorded = await records.by_item(host)
         for run in sorted(await host.runs.all(), key=lambda run: run.opened_at, reverse=True):
             asked = asked_merge_of(run)
@@ -71,11 +73,13 @@ class Converter:
                 for work in branches:
                     repo = self._repo_of(work.seat) or self._repo_of(item.assignee or "")
                     await self._add(await records.from_work(host, item, work, repo))
-        is_whole = all([await self._add_named_branches(item) for item in await self._needed()])
+        is_complete = all(
+            [await self._add_named_branches(item) for item in await self._open_items_and_blockers()]
+        )
         for table in (WORK, SEARCHED):
             for key in await table.keys(host.store):
                 await table.discard(host.store, key)
-        return is_whole
+        return is_complete
 
     async def _is_unhandled(self, run: Run) -> bool:
         """Whether the request is open, or its answer still waits in the seat's mailbox."""
@@ -85,10 +89,18 @@ class Converter:
             return True
         return not await self._host.ledger.worked(run.handle, [ended_event(run, run.end).id])
 
-    async def _complete(self, old: Landing, *, was_searched: bool) -> None:
-        """Add to a stored landing what its release has not noted."""
+    async def _fill_in(self, old: Landing, *, was_searched: bool) -> None:
+        """Add to a stored landing what its release has not noted.
+
+        `was_searched` says that an earlier release has already looked for the seat's forgotten
+        branches: those that passed their check, and that no turn will ask to merge.
+        """
         now = self._host.clock.now()
-        new = await self._with_quotes(old) if old.is_open and old.quoted_objections is None else old
+        new = (
+            await self._with_quoted_objections(old)
+            if old.is_open and old.quoted_objections is None
+            else old
+        )
         if not was_searched and was_overlooked(new) and now - new.changed_at < RETENTION:
             new = timestamped(leftover_rules.with_unmerged_commit(new), now)
         if await self._is_forgotten_delegated_work(new):
@@ -101,10 +113,11 @@ class Converter:
                 with suppress(Conflict):
                     await self._store.write(old, new, revision)
 
-    async def _with_quotes(self, landing: Landing) -> Landing:
-        """Note which acts the request has shown, so that it stays valid.
+    async def _with_quoted_objections(self, landing: Landing) -> Landing:
+        """Note which objections the open request to merge has quoted, so that it stays valid.
 
-        Only the tracker has their ids. Such a request has cut each text after CUT_QUOTE_CHARS.
+        Their ids are read from the tracker. An old request cut each quotation after
+        CUT_QUOTE_CHARS, so a longer objection does not count as shown.
         """
         if not (
             run := landing.request and await self._host.runs.find(landing.seat, landing.request)
@@ -137,7 +150,7 @@ class Converter:
             return False
         return not await is_merged_or_deleted(host, landing)
 
-    async def _needed(self) -> list[Detail]:
+    async def _open_items_and_blockers(self) -> list[Detail]:
         """Return the items whose branches a turn may need: the open ones, and their blockers."""
         logs = self._host.state_logs
         keys = await listed_by(logs, OPEN_ITEMS)
@@ -146,7 +159,10 @@ class Converter:
         return items + [x for key in blockers if (x := await read_item(logs, key, stale=True))]
 
     async def _add_named_branches(self, item: Detail) -> bool:
-        """Store the branch of each seat that has had a turn on the item, and has no landing."""
+        """Store the branch of each seat that has had a turn on the item, and has no landing.
+
+        Return False if a repository cannot be read.
+        """
         workspaces = self._host.workspaces()
         seats = {one.seat for one in item.turns if one.tokens or one.outcome == "ack"}
         seats -= {one.seat for one in await self._store.of_item(item.id)} if seats else set()

@@ -35,12 +35,12 @@ class Gitea(Forge):
         units, such as issues. But any token can list the possible assignees, and a person who is
         not among them can neither push nor label.
         """
-        told = await super().access(login)
-        if told == "writer" or (members := await self.possible_writers()) is None:
-            return told
+        reported = await super().access(login)
+        if reported == "writer" or (members := await self.possible_writers()) is None:
+            return reported
         if login.casefold() not in map(str.casefold, members):
             return "stranger"
-        return "unknown" if told == "unknown" else "triager"
+        return "unknown" if reported == "unknown" else "triager"
 
     async def possible_writers(self) -> list[str] | None:
         members = await if_allowed(self._all("/assignees"))
@@ -54,7 +54,7 @@ class Gitea(Forge):
         return issue.get("content_version") != 0 and await super().may_be_edited(issue, since)
 
     async def pull(self, number: int) -> PullRequest:
-        """Return the pull request, with the commit that its page shows in `shown`.
+        """Return the pull request, with the commit that its page shows in `displayed_commit`.
 
         That may differ from `head`, which is the tip of the branch. The page shows a ref that moves
         only with a push while the pull request is open.
@@ -127,10 +127,10 @@ class Gitea(Forge):
         self, pull: PullRequest, title: str, message: str, *, waives_ci: bool = False
     ) -> MergeResult:
         method = await self._method()
-        how = {"Do": method, "head_commit_id": pull.head}
-        words = {"MergeTitleField": title, "MergeMessageField": message}
+        merge_fields = {"Do": method, "head_commit_id": pull.head}
+        message_fields = {"MergeTitleField": title, "MergeMessageField": message}
         try:
-            await self._write("POST", f"/pulls/{pull.number}/merge", how | words)
+            await self._write("POST", f"/pulls/{pull.number}/merge", merge_fields | message_fields)
         except PostFailed as failure:
             if failure.status not in (405, 409, 422):
                 raise
@@ -147,8 +147,8 @@ class Gitea(Forge):
     async def request_review(self, number: int, login: str, after: int = 0) -> None:
         """Ask for a review, unless the person has given a verdict since the review `after`.
 
-        A request voids their approval. So if one has come in the same moment, the request is
-        withdrawn, which restores it.
+        On Gitea a request voids the person's approval. So if they approve while the request is
+        being sent, the request is withdrawn, which restores the approval.
         """
         before = await self.all_reviews(number)
         if any(one.id > after for one in self.verdicts_in(before) if one.by == login):
