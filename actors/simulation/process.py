@@ -35,24 +35,25 @@ class Process(SimulatedLoop):
         self.stopped = False
         self.rate = rate
         self._offset = offset
-        self._born = world.now
-        self._floor = offset  # `time` never returns less than this
+        self._started_at = world.now
+        self._min_time = offset  # `time` never returns less than this
         self._ready: deque[Call] = deque()
-        self._scheduled = False
-        self._fuse: int | None = None  # callbacks left until the pause of `stop_after`
-        self._late_mail: deque[Call] = deque()
-        self._late_timers: deque[Call] = deque()
+        self._scheduled = False  # whether the world is going to call `round`
+        self._calls_until_pause: int | None = None  # set by `stop_after`
+        # The network input and the timers that have come due during a pause.
+        self._paused_input: deque[Call] = deque()
+        self._paused_timers: deque[Call] = deque()
 
     def time(self) -> float:
         """The monotonic clock. Despite rounding, it is never before a timer that has fired."""
-        now = (self.world.now - self._born) * self.rate + self._offset
-        if now > self._floor:
-            self._floor = now
-        return self._floor
+        now = (self.world.now - self._started_at) * self.rate + self._offset
+        if now > self._min_time:
+            self._min_time = now
+        return self._min_time
 
     def world_time(self, when: float) -> float:
         """When this process's clock shows `when`."""
-        return (when - self._offset) / self.rate + self._born
+        return (when - self._offset) / self.rate + self._started_at
 
     # -- calls
 
@@ -100,10 +101,10 @@ class Process(SimulatedLoop):
         if not self.alive:
             return
         if self.stopped:
-            self._late_timers.append(call)
+            self._paused_timers.append(call)
             return
-        if call._when > self._floor:
-            self._floor = call._when
+        if call._when > self._min_time:
+            self._min_time = call._when
         self._ready.append(call)
         if not self._scheduled:
             self._schedule()
@@ -116,7 +117,7 @@ class Process(SimulatedLoop):
     def came_in(self, call: Call) -> None:
         """Like `bring`, for an existing call."""
         if self.stopped:
-            self._late_mail.append(call)
+            self._paused_input.append(call)
             return
         self._ready.append(call)
         if not self._scheduled:
@@ -135,7 +136,7 @@ class Process(SimulatedLoop):
             return
         enter(self)
         try:
-            if self._fuse is None:
+            if self._calls_until_pause is None:
                 for _ in range(CALLS_A_ROUND):
                     ready.popleft().run()
                     if not ready:  # it is done, or was killed at a failpoint
@@ -149,12 +150,12 @@ class Process(SimulatedLoop):
             self._schedule()
 
     def _run_until_stopped(self) -> None:
-        assert self._fuse is not None
-        while self._ready and self._fuse > 0:
-            self._fuse -= 1
+        assert self._calls_until_pause is not None
+        while self._ready and self._calls_until_pause > 0:
+            self._calls_until_pause -= 1
             self._ready.popleft().run()
-        if self._fuse <= 0:
-            self._freeze()
+        if self._calls_until_pause <= 0:
+            self._pause()
 
     # -- signals
 
@@ -163,28 +164,28 @@ class Process(SimulatedLoop):
         if not self.alive or self.stopped:
             return
         if calls > 0 and self._ready:
-            self._fuse = calls
+            self._calls_until_pause = calls
         else:
-            self._freeze()
+            self._pause()
 
-    def _freeze(self) -> None:
-        self._fuse = None
+    def _pause(self) -> None:
+        self._calls_until_pause = None
         self.stopped = True
 
     def resume(self) -> None:
         """SIGCONT: run the timers and the network input that waited, each in its order."""
-        self._fuse = None
+        self._calls_until_pause = None
         if not self.stopped:
             return
         self.stopped = False
-        mail = self._late_mail
-        timers = self._late_timers
-        while mail or timers:
-            both = bool(mail) and bool(timers)
-            takes_mail = self.world.random.random() < 0.5 if both else bool(mail)
-            call = (mail if takes_mail else timers).popleft()
+        inputs = self._paused_input
+        timers = self._paused_timers
+        while inputs or timers:
+            both = bool(inputs) and bool(timers)
+            takes_input = self.world.random.random() < 0.5 if both else bool(inputs)
+            call = (inputs if takes_input else timers).popleft()
             if not call._cancelled:
-                self._floor = max(self._floor, call._when)
+                self._min_time = max(self._min_time, call._when)
                 self._ready.append(call)
         if self._ready and not self._scheduled:
             self._schedule()
@@ -194,12 +195,12 @@ class Process(SimulatedLoop):
         if not self.alive:
             return
         self.alive = False
-        begun = list(self._ready)  # keeps tasks that have not started alive until `_close`
+        pending = list(self._ready)  # keeps tasks that have not started alive until `_close`
         self._ready.clear()
-        self._late_mail.clear()
-        self._late_timers.clear()
+        self._paused_input.clear()
+        self._paused_timers.clear()
         self._close()
-        begun.clear()
+        pending.clear()
         # The task that hit a failpoint is still running; close it once it has suspended.
         self.world.call_soon(self._close)
 

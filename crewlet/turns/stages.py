@@ -34,18 +34,18 @@ from crewlet.turns.runs.events import woken_task
 from crewlet.turns.runs.runs import Runs
 from crewlet.turns.settling.reflect_outbox import ReflectOutbox
 
-UNCONFIRMED: Final = "the node could not confirm its session before the turn began"
+LEASE_UNCONFIRMED: Final = "the node could not confirm its session before the turn began"
 
-UNCONFIRMED_S: Final = 1.0
+LEASE_RETRY_S: Final = 1.0
 
 RESERVED_DELIVERIES: Final = 5
 """With this many deliveries left, a message is no longer offered to a run, and gets a turn."""
 
 ANSWER_RETRY_S: Final = 1.0
 
-UNRECORDED: Final = "the answer to a run could not be recorded"
+ANSWER_NOT_RECORDED: Final = "the answer to a run could not be recorded"
 
-NOT_TAKEN_APART: Final = "the messages could neither be merged nor split"
+SPLIT_FAILED: Final = "the messages could neither be merged nor split"
 
 NO_HANDLER: Final = "no handler"
 """The hold on a seat without a handler. Its messages wait in order and use no deliveries."""
@@ -76,7 +76,7 @@ class CheckSeatLease:
         lease = work.partition.lease
         if lease is None or lease.may_start(self._clock.monotonic()):
             return None
-        return Defer(UNCONFIRMED, retry_after_s=UNCONFIRMED_S)
+        return Defer(LEASE_UNCONFIRMED, retry_after_s=LEASE_RETRY_S)
 
 
 class OfferRunAnswers:
@@ -88,12 +88,13 @@ class OfferRunAnswers:
 
     async def __call__(self, work: PendingTurn) -> Defer | None:
         try:
-            taken = await self._accepted_by_run(work)
+            accepted = await self._accepted_by_run(work)
         except StoreUnavailable as error:  # defer, so that the answer stays ahead of later messages
             log.log(level_of(error), "answer_not_recorded", seat=work.seat.handle, error=str(error))
-            return Defer(UNRECORDED, retry_after_s=ANSWER_RETRY_S)
-        if taken is not None:
-            work.finish([taken.id])
+            return Defer(ANSWER_NOT_RECORDED, retry_after_s=ANSWER_RETRY_S)
+        if accepted is not None:
+            work.finish([accepted.id])
+        # An active run may hold the seat. The remaining messages then wait.
         held = await self._runs.holding(work) if work.messages else ""
         return Defer(f"held: {held}", retry_after_s=ANSWER_RETRY_S) if held else None
 
@@ -119,6 +120,7 @@ def _is_near_delivery_limit(message: ReceivedMessage) -> bool:
 
     A first delivery is never near the limit, however few attempts the seat allows.
     """
+    # A first delivery has `limit - 1` deliveries left, so the reserve must be smaller than that.
     reserve = min(RESERVED_DELIVERIES, message.delivery.limit - 2)
     return message.headroom is not None and message.headroom <= reserve
 
@@ -137,12 +139,12 @@ class CoalesceMessages:
         try:
             work.trigger = coalesce(events)
         except CorruptEvent as fault:
-            return await self._apart(work, str(fault))
+            return await self._split(work, str(fault))
         if len(events) > 1:
             await self._record(work, work.trigger)
         return None
 
-    async def _apart(self, work: PendingTurn, fault: str) -> Nak | None:
+    async def _split(self, work: PendingTurn, fault: str) -> Nak | None:
         """Split messages that cannot be merged. Only the first stays for this turn.
 
         The others are published again, to be handled singly. That happens before the turn, so that
@@ -156,7 +158,7 @@ class CoalesceMessages:
             try:
                 await self._requeue(handle, message)
             except (BrokerError, CrewletError) as error:
-                return Nak(f"{NOT_TAKEN_APART}: {fault}; {error}"[:500])
+                return Nak(f"{SPLIT_FAILED}: {fault}; {error}"[:500])
         work.finish([message.id for message in tail])
         work.trigger = coalesce([event_of(work.messages[0])])
         return None
@@ -238,26 +240,29 @@ class SkipCompleted:
 
     async def __call__(self, work: PendingTurn) -> Defer | None:
         # The ledger id of each message's source message, such as a chat post, by the message's id.
-        keys = {one.id: key for one in work.messages if (key := source_key(event_of(one)))}
-        ids = [*(one.id for one in work.messages), *keys.values()]
-        # The turn that ends a task after a wait records only the task's result.
-        ends = {m.id: resumed_key(task) for m in work.messages if (task := woken_task(event_of(m)))}
-        ids += ends.values()
+        source_keys = {one.id: key for one in work.messages if (key := source_key(event_of(one)))}
+        ids = [*(one.id for one in work.messages), *source_keys.values()]
+        # If a message resumes a waiting task and its turn ends that task, the ledger gets no row
+        # for the message, but only one for the task's result.
+        result_keys = {
+            m.id: resumed_key(task) for m in work.messages if (task := woken_task(event_of(m)))
+        }
+        ids += result_keys.values()
         fence = work.partition.fence
         rows = await self._ledger.worked(work.seat.handle, list(dict.fromkeys(ids)), fence)
         worked: list[str] = []
         for message in work.messages:
-            row = rows.get(message.id) or rows.get(ends.get(message.id, ""))
+            row = rows.get(message.id) or rows.get(result_keys.get(message.id, ""))
             reason = ALREADY_WORKED
             if row is None:
-                row = rows.get(keys.get(message.id, ""))
+                row = rows.get(source_keys.get(message.id, ""))
                 reason = ANSWERED_IN_THREAD
             if row is None:
                 continue
             if self._reflections is not None and (
-                later := await self._reflections.resend(work.seat.handle, message, row)
+                deferral := await self._reflections.resend(work.seat.handle, message, row)
             ):
-                return later
+                return deferral
             if not row.turn_id and row.result is not None:  # it has ended without a turn
                 reason = row.result.reason
             worked.append(message.id)

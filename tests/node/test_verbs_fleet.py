@@ -236,7 +236,7 @@ def test_describe_returns_none_for_a_seat_that_has_just_left(
     async def test(*nodes: Operated) -> None:
         mine, other = owner(*nodes)
         runtime = mine.node.runtime
-        found = runtime._seat
+        found = runtime._address_of_seat
         left = await found("dev")
         await mine.one("seat.move", handle="dev", node=other.node.node_id)
         await asyncio.sleep(30)
@@ -245,7 +245,7 @@ def test_describe_returns_none_for_a_seat_that_has_just_left(
         async def late(handle: str) -> Address | None:
             return answers.pop() if handle == "dev" and answers else await found(handle)
 
-        monkeypatch.setattr(runtime, "_seat", late)
+        monkeypatch.setattr(runtime, "_address_of_seat", late)
         assert await runtime.describe("dev") is None and answers == []
 
     on_nodes(test, "n1", "n2")

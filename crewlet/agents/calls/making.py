@@ -35,7 +35,7 @@ MAX_EQUAL_FAILURES: Final = 3
 EQUAL_RESULTS: Final = 3
 """After this many rounds with the same call and result, the model is told that it repeats."""
 
-ONLY_REPLY: Final = "not made, because the turn has reached its limit"
+LIMIT_REACHED: Final = "not made, because the turn has reached its limit"
 
 _QUESTION_NOTE: Final = "open question"
 
@@ -71,11 +71,11 @@ class CallRunner:
         # The calls that have failed in this turn, and in the current answer. A key is the call's
         # tool, arguments and result text.
         self._failures: Counter[tuple[str, str, str]] = Counter()
-        self._failed_now: set[tuple[str, str, str]] = set()
+        self._failed_in_answer: set[tuple[str, str, str]] = set()
         self._questions = Questions()
         self._question_calls: set[Call] = set()
         self.asked = self._questions.asked
-        self._recall_asks()
+        self._restore_questions()
 
     @property
     def stuck(self) -> str:
@@ -93,25 +93,26 @@ class CallRunner:
         state = self._log.state
         position = state.open_calls[0].position
         calls = [call for call in self._log.open_calls() if call.name != REPLY]
-        self._failed_now = set()
+        self._failed_in_answer = set()
         # Only neighbouring reads run side by side: a read after a write must see its effect.
         for are_reads, group in groupby(calls, self._only_reads):
             for together in [list(group)] if are_reads else [[call] for call in group]:
-                if (parked := await self._make_together(together, progress)) is not None:
+                if (parked := await self._make_concurrently(together, progress)) is not None:
                     return parked
         replies = await self._replies(answer, progress)
         # The log also knows the writes that an earlier attempt made for this answer.
         writes = [one.status for one in state.writes.values() if one.position > position]
         if "succeeded" in writes:  # the same call may now have another result
             self._failures.clear()
-        self._failures.update(self._failed_now)
-        failed = bool(self._failed_now) or any(status != "succeeded" for status in writes)
+        self._failures.update(self._failed_in_answer)
+        failed = bool(self._failed_in_answer) or any(status != "succeeded" for status in writes)
+        # The messages after the model's answer.
         results = takewhile(lambda one: one["role"] != "assistant", reversed(state.messages))
         failed = failed or any(metadata_of(one).withheld for one in results)
         asked = self._questions.on_item or any(call.name == A2A_ASK for call in calls_of(answer))
         return Done(replies, failed, asked)
 
-    async def _make_together(self, calls: Sequence[Call], progress: Progress) -> Parked | None:
+    async def _make_concurrently(self, calls: Sequence[Call], progress: Progress) -> Parked | None:
         """Make the calls concurrently. Return the first Parked among their results, or None."""
         slots = asyncio.Semaphore(MAX_PARALLEL)
 
@@ -141,7 +142,7 @@ class CallRunner:
                     raise _CallFailed("the text of a reply is never empty; write your answer in it")
                 replies[call] = text
             except _CallFailed as error:
-                await self._settle(call, ToolResult(str(error), failed=True))
+                await self._log_result(call, ToolResult(str(error), failed=True))
         return replies
 
     async def _make(self, call: Call, progress: Progress) -> Parked | None:
@@ -151,19 +152,19 @@ class CallRunner:
             result = ToolResult(str(error), failed=True)
         if isinstance(result, Parked):
             return result
-        await self._settle(call, result)
+        await self._log_result(call, result)
         return None
 
-    async def _settle(self, call: Call, result: ToolResult) -> None:
-        """Log the result, unless the session has done so."""
+    async def _log_result(self, call: Call, result: ToolResult) -> None:
+        """Log the result, unless the session has logged it already, and note a failure."""
         code: MessageCode = "question_result" if call in self._question_calls else ""
         await self._log.append(tool_message(call, result.text, failed=result.failed, code=code))
         if result.failed:
-            self._failed_now.add((call.name, call.arguments, result.text))
+            self._failed_in_answer.add((call.name, call.arguments, result.text))
 
     async def _result(self, call: Call, progress: Progress) -> ToolResult | Parked:
-        if progress.last:
-            raise _CallFailed(ONLY_REPLY)
+        if progress.last:  # the model was told that this answer is its last, so it may only reply
+            raise _CallFailed(LIMIT_REACHED)
         if call.name == A2A_ASK:
             result = await self._ask(call, progress)
             self._question_calls.add(call)
@@ -187,8 +188,12 @@ class CallRunner:
     async def _ask(self, call: Call, progress: Progress) -> ToolResult:
         return await self._questions.call(self._turn, call.name, _arguments(call, dict, progress))
 
-    def _recall_asks(self) -> None:
-        """Count the questions of earlier attempts, so that a new one gets a new number."""
+    def _restore_questions(self) -> None:
+        """Read from the log which questions this turn has put to colleagues in earlier attempts.
+
+        A turn numbers its questions to each colleague. A retry does not ask the logged ones again,
+        so it must skip their numbers, or a new question would get the number of an old one.
+        """
         context = node_context(self._turn)
         calls: dict[str, Call] = {}
         for message in self._log.messages[self._log.turn_index :]:

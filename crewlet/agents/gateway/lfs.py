@@ -43,8 +43,8 @@ class Transfers:
 
     async def batch(self, exchange: Exchange, url: str, token: dict[bytes, bytes]) -> None:
         """Forward a batch request with `token`, and replace each transfer's URL in the answer."""
-        asked = _object(await exchange.whole_body(MAX_BATCH_BYTES), 400)
-        body = msgspec.json.encode(asked | {"transfers": ["basic"]})
+        batch_request = _json_object(await exchange.whole_body(MAX_BATCH_BYTES), 400)
+        body = msgspec.json.encode(batch_request | {"transfers": ["basic"]})
         headers = passed_on(exchange.headers, b"content-length", b"accept-encoding") | token
         async with self._upstream.request("POST", url, headers, body) as response:
             data = bytearray()
@@ -53,17 +53,19 @@ class Transfers:
                 if len(data) > MAX_BATCH_BYTES:
                     raise Refusal(502, "the git host's LFS answer is too long")
         if (status := response.status_code) != 200:
+            # After a 401, git-lfs would ask for a password.
             await exchange.answer(403 if status == 401 else status, bytes(data), JSON)
             return
-        answer = _object(bytes(data), 502)
+        answer = _json_object(bytes(data), 502)
         try:
             for one in answer.get("objects") or ():
                 actions = one.pop("_links", None) or {}  # the name in early versions of LFS
                 if actions := one.pop("actions", None) or actions:
                     one["actions"] = {
-                        name: self._kept(name, actions[name]) for name in _METHODS.keys() & actions
+                        name: self._proxied_action(name, actions[name])
+                        for name in _METHODS.keys() & actions
                     }
-                    one["authenticated"] = True
+                    one["authenticated"] = True  # git-lfs then looks for no credentials
         except TypeError, AttributeError, msgspec.ValidationError:
             raise Refusal(502, "the git host's LFS answer cannot be read") from None
         await exchange.answer(200, msgspec.json.encode(answer), JSON)
@@ -73,22 +75,27 @@ class Transfers:
         method, action = self._offered.get(exchange.path, ("", None))
         if action is None or method != exchange.method:
             raise Refusal(404, "the git host has not offered this transfer")
-        plain = passed_on(exchange.headers)
-        stated = {k.lower().encode(): v.encode() for k, v in (action.header or {}).items()}
-        stated.pop(b"transfer-encoding", None)
+        client_headers = passed_on(exchange.headers)
+        action_headers = {k.lower().encode(): v.encode() for k, v in (action.header or {}).items()}
+        action_headers.pop(b"transfer-encoding", None)
         url = action.href
-        headers = plain | (token if url.startswith(f"{self._site}/") else {}) | stated
+        headers = (
+            client_headers | (token if url.startswith(f"{self._site}/") else {}) | action_headers
+        )
         for _ in range(_MAX_REDIRECTS + 1):
             async with self._upstream.request(method, url, headers, body_of(exchange)) as response:
                 if method != "GET" or not response.has_redirect_location:
-                    answered = passed_on(response.headers.raw).items()
-                    await exchange.stream(response.status_code, answered, response.aiter_raw())
+                    response_headers = passed_on(response.headers.raw).items()
+                    await exchange.stream(
+                        response.status_code, response_headers, response.aiter_raw()
+                    )
                     return
+                # A redirect may lead to another host, which must not get the action's credentials.
                 url = urljoin(url, response.headers["location"])
-                headers = plain | (token if url.startswith(f"{self._site}/") else {})
+                headers = client_headers | (token if url.startswith(f"{self._site}/") else {})
         raise Refusal(502, "the git host redirects too often")
 
-    def _kept(self, name: str, action: object) -> dict[str, str]:
+    def _proxied_action(self, name: str, action: object) -> dict[str, str]:
         """Remember an offered transfer, and return the action that git-lfs gets in its place."""
         path = TRANSFERS + secrets.token_hex(16)
         self._offered[path] = _METHODS[name], msgspec.convert(action, _Action)
@@ -97,7 +104,7 @@ class Transfers:
         return {"href": self._base + path}
 
 
-def _object(data: bytes, status: int) -> dict[str, Any]:
+def _json_object(data: bytes, status: int) -> dict[str, Any]:
     try:
         return msgspec.json.decode(data, type=dict[str, Any])
     except ValueError, RecursionError:

@@ -24,7 +24,7 @@ from crewlet.agents.models.reply import Json, ModelError
 from crewlet.common import network
 from crewlet.company.sections.models import BASE_URLS, ModelSpec
 
-_SETTINGS: Final = {
+_KEY_FOR_FIELD: Final = {
     "temperature": "temperature",
     **dict.fromkeys(("max_tokens", "max_output_tokens"), "max_completion_tokens"),
     **dict.fromkeys(
@@ -35,6 +35,7 @@ _SETTINGS: Final = {
 """For each request field that a vendor's error may name, its key in the company file."""
 
 _VERSION_IN_BODY: Final = ("bedrock", "vertexaianthropic")
+"""The providers that take Anthropic's API version in the request's body, and not in a header."""
 
 _ONLY_IN_BETA: Final = re.compile(r"-(latest|preview|exp)\b")
 """Marks the names that the Gemini API may lack in `v1`, which is its SDK's default."""
@@ -70,7 +71,7 @@ class SdkClient(BaseClient):
         return None
 
     def _settings(self, fields: Json) -> Mapping[str, str]:
-        return _SETTINGS
+        return _KEY_FOR_FIELD
 
     def _url(self, variable: str) -> str | None:
         """Return `base_url`, else the value of this variable, else None for the SDK's default."""
@@ -90,14 +91,14 @@ class ClaudeClient(SdkClient):
     def _create(self) -> Any:
         import anthropic
 
-        # The chain and the seat's hold decide about retries.
+        # The SDK must not retry: crewlet tries a fallback model, or holds the seat and tries later.
         options: Json = {"http_client": self._connections.client(), "max_retries": 0}
-        # The version is ours and not the SDK's, because the body is made for it.
+        # We build the body for this API version, so it replaces the SDK's default version.
         headers = {"anthropic-version": self._version}
         if self._provider not in _VERSION_IN_BODY:
             options["default_headers"] = headers
         key = self._key or None
-        variable = os.environ.get
+        getenv = os.environ.get
         if self._provider == "bedrock":
             importlib.import_module("botocore")  # the SDK needs it only once a stream has begun
             url = self._url("AWS_ENDPOINT_URL_BEDROCK_RUNTIME")
@@ -105,20 +106,20 @@ class ClaudeClient(SdkClient):
         if self._provider == "azureanthropic":
             url = self._url("AZURE_ANTHROPIC_API_BASE")
             options |= (
-                {"base_url": url} if url else {"resource": variable("AZURE_ANTHROPIC_RESOURCE")}
+                {"base_url": url} if url else {"resource": getenv("AZURE_ANTHROPIC_RESOURCE")}
             )
-            key = key or variable("AZURE_ANTHROPIC_API_KEY")
+            key = key or getenv("AZURE_ANTHROPIC_API_KEY")
             return anthropic.AsyncAnthropicFoundry(api_key=key, **options)
         if self._provider == "anthropic":
             url = self._url("ANTHROPIC_BASE_URL")
             if key and (url or "").rstrip("/") != BASE_URLS["anthropic"]:
                 headers["x-api-key"] = key  # not each gateway reads the SDK's bearer token
             return anthropic.AsyncAnthropic(api_key=key, base_url=url, **options)
-        if not (project := variable("GOOGLE_CLOUD_PROJECT")):
+        if not (project := getenv("GOOGLE_CLOUD_PROJECT")):
             raise ValueError("the node's variable GOOGLE_CLOUD_PROJECT is not set")
-        region = variable("GOOGLE_CLOUD_LOCATION")
+        region = getenv("GOOGLE_CLOUD_LOCATION")
         url = self._url("VERTEXAI_ANTHROPIC_API_BASE")
-        # A single region has no model after Sonnet 4.6.
+        # `global` is the default, because single regions offer no model newer than Sonnet 4.6.
         return anthropic.AsyncAnthropicVertex(
             project_id=project, region=region or "global", base_url=url, **options
         )
@@ -140,7 +141,7 @@ class ClaudeClient(SdkClient):
         )
         async with events:
             kind = events.response.headers.get("content-type", "")
-            if "stream" not in kind:  # also if a gateway ignores `stream`
+            if "stream" not in kind:  # none was asked for, or a gateway has ignored that
                 return object_in(await events.response.aread())
             async for event in events:
                 on_event(event)

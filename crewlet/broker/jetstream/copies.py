@@ -36,8 +36,9 @@ POLL_S: Final = (0.002, 0.25)
 STALL_S: Final = 3.0
 """A source consumer whose last delivery stays unacknowledged this long is reset.
 
-A kill can set the consumer's state back behind the copy. nats-server 2.15.1 then takes the copy's
-first ack and ignores all later ones.
+A server that is killed can restart with a consumer state that is older than what the copy has
+stored. nats-server 2.15.1 then takes the copy's first ack and ignores all later ones, so the copy
+gets no more messages.
 """
 
 log = structlog.get_logger(__name__)
@@ -50,7 +51,8 @@ class Copies:
         self._api = api
         self._topology = topology
         self._durables = durables
-        self._unacked: dict[str, tuple[object, float]] = {}  # a delivery and when it was seen
+        # By digest: the delivery that the copy has not acknowledged, and when it was first seen.
+        self._unacked: dict[str, tuple[object, float]] = {}
 
     async def create(self, mailbox: Mailbox, start: int | None = None) -> bool:
         """Create what is missing of the mailbox; False if its durable was there.
@@ -64,11 +66,11 @@ class Copies:
                 start = await self._topology.last_sequence(names.AGENT) + 1
             await self._create_source(source, inbox, mailbox.topic, start)
         try:
-            await self._store_start(source)
+            await self._set_ack_floor_to_start(source)
         except Unavailable:  # a cluster can leave a request about a new consumer unanswered
             if await self._durables.info_of(names.AGENT, source) is None:
                 raise  # another client has deleted the mailbox, and the copy would stay empty
-            await self._store_start(source)
+            await self._set_ack_floor_to_start(source)
         await self._topology.ensure(self._topology.copy(names.copy_stream(digest), source, inbox))
         return await self._durables.create(mailbox)
 
@@ -76,8 +78,8 @@ class Copies:
         """Delete the copy with its messages; False if there was none."""
         digest = topics.digest(mailbox)
         self._unacked.pop(digest, None)
-        existed = await self._deleted(f"STREAM.DELETE.{names.copy_stream(digest)}")
-        await self._deleted(f"CONSUMER.DELETE.{names.AGENT}.{names.copy_source(digest)}")
+        existed = await self._delete_if_present(f"STREAM.DELETE.{names.copy_stream(digest)}")
+        await self._delete_if_present(f"CONSUMER.DELETE.{names.AGENT}.{names.copy_source(digest)}")
         return existed
 
     async def backlog(self, mailbox: Mailbox) -> int:
@@ -92,7 +94,7 @@ class Copies:
         deadline = time.monotonic() + CALL_TIMEOUT_S
         waits = Backoff(*POLL_S).waits()
         with as_port_errors():
-            while not await self._has(digest, position):
+            while not await self._is_copied(digest, position):
                 if time.monotonic() >= deadline:
                     stream = names.copy_stream(digest)
                     if not await self._topology.is_present(stream):
@@ -117,6 +119,7 @@ class Copies:
         source = names.copy_source(digest)
         now = time.monotonic()
         info = await self._durables.info_of(names.AGENT, source)
+        # The server always takes the first ack (see STALL_S), so only a later delivery can stall.
         if info is None or not info["num_ack_pending"] or info["delivered"]["consumer_seq"] < 2:
             self._unacked.pop(digest, None)
             return info
@@ -129,7 +132,7 @@ class Copies:
             await self._api.call(f"CONSUMER.RESET.{names.AGENT}.{source}")
         return info
 
-    async def _has(self, digest: str, position: int) -> bool:
+    async def _is_copied(self, digest: str, position: int) -> bool:
         """Whether the copy has stored the message at `position`, or does not need it."""
         info = await self._check_source(digest)
         if info is None:
@@ -159,7 +162,7 @@ class Copies:
             if error.code != MAILBOX_EXISTS:
                 raise
 
-    async def _store_start(self, source: str) -> None:
+    async def _set_ack_floor_to_start(self, source: str) -> None:
         """Make the start of a new source consumer its ack floor.
 
         A copy that restarts resets its source to the floor. On a cluster that is 0 until the first
@@ -170,7 +173,7 @@ class Copies:
         if (start := info["config"].get("opt_start_seq", 1)) > 1:
             await self._api.call(f"CONSUMER.RESET.{names.AGENT}.{source}", {"seq": start})
 
-    async def _deleted(self, verb: str) -> bool:
+    async def _delete_if_present(self, verb: str) -> bool:
         """Send a request to delete a stream or a consumer. False if it did not exist."""
         try:
             await self._api.call(verb)

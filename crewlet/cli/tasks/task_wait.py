@@ -29,7 +29,10 @@ type Row = dict[str, Any]
 TIMEOUT_S: Final = 600.0
 
 LOOK_S: Final = 2.0
-"""How often open requests are read. The task's own progress does not show a colleague's request."""
+"""How often the wait reads the open requests to people, such as for an approval.
+
+The task's own progress is not enough: it lacks the requests of colleagues that the seat has asked.
+"""
 
 
 class TaskWait:
@@ -81,10 +84,10 @@ class TaskWait:
         """
         until = time.monotonic() + self._limit_s
         run_deadline = None
-        shows_words = out.format == "table" and sys.stdout.isatty()
+        streams_draft = out.format == "table" and sys.stdout.isatty()
         while True:
             try:
-                for row in self._rows(max(0.01, until - time.monotonic()), shows_words):
+                for row in self._rows(max(0.01, until - time.monotonic()), streams_draft):
                     progress: Row = json.loads(row) if row else {}
                     if progress.pop("final", False):
                         # The limit was extended after this request was sent, so ask again.
@@ -102,18 +105,18 @@ class TaskWait:
                 else:  # the rows have ended without a final one
                     stopped = f"the node stopped before {self._handle} answered"
                     raise NoReply(f"{stopped}; the task is stored as {self.event_id}")
-            except NotServed:  # the node refuses to stream the words, so wait without them
-                shows_words = False
+            except NotServed:  # the node refuses to stream the draft, so wait without it
+                streams_draft = False
             except Failed as failure:
                 self._draft.end_line()
                 if not may_ask_again(failure, self._data, run_deadline, until - time.monotonic()):
                     raise
 
-    def _rows(self, timeout_s: float, shows_words: bool) -> Iterator[bytes]:
+    def _rows(self, timeout_s: float, streams_draft: bool) -> Iterator[bytes]:
         """Yield the rows of progress, and an empty one for each tick. Print the draft's pieces."""
-        verb = "answer.stream" if shows_words else "answer"
+        verb = "answer.stream" if streams_draft else "answer"
         request = {"event_id": self.event_id, "timeout_s": timeout_s}
-        if shows_words:
+        if streams_draft:
             request |= {"handle": self._handle, "after": self._draft.cursor}
         for row in _with_ticks(ask(self._data, verb, request, follow=True)):
             piece = json.loads(row) if row else {}
@@ -124,8 +127,8 @@ class TaskWait:
 
     def _report(self, progress: Row) -> None:
         self._draft.end_line()
-        is_plain_pause = progress["outcome"] == "suspend" and not progress["reason"]
-        if not (is_plain_pause and self.is_pause_known):
+        is_pause_without_reason = progress["outcome"] == "suspend" and not progress["reason"]
+        if not (is_pause_without_reason and self.is_pause_known):
             click.echo(f"crewlet: {_outcome_text(self._handle, progress)}; still waiting", err=True)
 
     def print(self, result: Row, out: Output) -> None:
@@ -135,7 +138,8 @@ class TaskWait:
             out.one(encode({**self._sent, **result}))
         elif sys.stdout.isatty():
             self._draft.finish(result["answer"] or "")
-        elif result["answer"] and _has_failed_check(result):  # it is no answer
+        elif result["answer"] and _has_failed_check(result):
+            # Work that has failed its check is no result, so the answer does not go to stdout.
             click.echo(f"crewlet: {handle} said: {visible_lines(result['answer'])}", err=True)
         elif answer := result["answer"]:
             sink.write_text(answer.removesuffix("\n") + "\n")
@@ -171,7 +175,7 @@ def _with_ticks(rows: Iterator[bytes]) -> Iterator[bytes]:
     context = click.get_current_context()
 
     def read() -> None:
-        push_context(context)  # it has `--on`
+        push_context(context)  # `ask` reads the option `--on` from it
         try:
             for row in rows:
                 arrived.put(row)

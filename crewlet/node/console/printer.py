@@ -86,7 +86,9 @@ class Progress:
         self._console = console
         self._node = node
         self._data = data
-        self._shown: deque[tuple[str, str, datetime]] = deque(maxlen=REMEMBERED_QUESTIONS)
+        self._printed_questions: deque[tuple[str, str, datetime]] = deque(
+            maxlen=REMEMBERED_QUESTIONS
+        )
         """The questions that were printed, each as its seat, its run's id and its time."""
         self._outcomes: dict[str, str] = {}  # of each seat's last turn
         self._item_reads = Tasks()
@@ -158,11 +160,13 @@ class Progress:
         elif event.type == types.RUN_CLARIFICATION_REQUESTED:
             run = self._asking_run(event, "run_id")
             # A turn's own question is shown when the turn has ended, so that it is the last line.
-            if run is not None and not self._is_asked_in_turn(run):
+            if run is not None and not self._is_shown_at_turn_end(run):
                 self._print_question(run)
 
-    def _is_asked_in_turn(self, run: Run) -> bool:
+    def _is_shown_at_turn_end(self, run: Run) -> bool:
         """Whether the run's question will be shown when the turn that asked it ends."""
+        # No turn is suspended on the loop guard's request or on a plan, so those are shown at once.
+        # A merge can be requested either by a running turn or outside any turn.
         if run.request is None or run.request.kind == "loop":
             return False
         if run.request.tool == PLAN:
@@ -193,9 +197,9 @@ class Progress:
         outcome = event.value("outcome", str, "")
         spend = str(event.value("spend", Spend, Spend()))
         run = self._asking_run(event, "suspended")
-        is_another_try = outcome in _HOLDING_OUTCOMES and self._outcomes.get(seat) == outcome
+        repeats_held_outcome = outcome in _HOLDING_OUTCOMES and self._outcomes.get(seat) == outcome
         self._outcomes[seat] = outcome
-        if is_another_try:
+        if repeats_held_outcome:
             return
         item = event.value("work_item", dict, {})
         if run is not None and run.request is not None:
@@ -258,7 +262,8 @@ class Progress:
         if run.question is None:
             return
         # A further message in the conversation suspends another turn on the same question.
-        is_repeat = (question_key := (run.handle, run.run_id, run.question.at)) in self._shown
+        question_key = (run.handle, run.run_id, run.question.at)
+        is_repeat = question_key in self._printed_questions
         if is_repeat and not spend:
             return
         kind = "question" if run.request is None else run.request.kind
@@ -268,14 +273,14 @@ class Progress:
         if source == "tracker":
             text = f"on {key} {text}"
         call = (run.request.tool, run.request.arguments) if run.request else ("", "")
-        publication, action = publication_of(*call) or proposal_of(*call), action_of(*call)
+        merge_or_plan, action = publication_of(*call) or proposal_of(*call), action_of(*call)
         text += action or run.question.text
         self._console.report(run.question.at, run.handle, "waits", text, spend)
         if is_repeat:
             return
-        for line in publication.lines() if publication else ():
+        for line in merge_or_plan.lines() if merge_or_plan else ():
             self._console.line(f"          {line}")
-        self._shown.append(question_key)
+        self._printed_questions.append(question_key)
         if kind == "question":
             self._print_answer_command(["answer", run.run_id, "TEXT"])
         else:

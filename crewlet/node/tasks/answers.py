@@ -3,7 +3,8 @@
 One listener receives the events of turns for all callers of a node. It may miss an event, for
 example while the connection is down. So a caller that has received nothing for REREAD_S, or that
 starts to wait after the send, also reads what is stored. For a named task (one whose sender gave it
-an id), that includes the task's rows. Other tasks have only the stored events.
+an id), that includes the task's rows: its `TaskRow`, and the ledger's row with its result. Other
+tasks have only the stored events.
 
 The node that runs the seat publishes a task's events itself, and receives them all while it stays
 connected. A caller on that node therefore goes idle: it stops reading until the node has lost its
@@ -111,7 +112,7 @@ class Answers:
         """`own_epoch` returns the epoch of this node's lease on a seat, if it has one."""
         self._core = core
         self._own_epoch = own_epoch
-        self._idling: dict[Waiter, None] = {}
+        self._idle_waiters: dict[Waiter, None] = {}
         self._idle_check: asyncio.TimerHandle | None = None  # one timer for all idle callers
         self._ledger = ledger
         self._tasks = TaskRows(core.broker.store, core.clock)
@@ -201,27 +202,31 @@ class Answers:
             await self._catch_up(waiter, timeout_s, with_events=not named, only_rows=skips_events)
             is_read_delayed = waiter.lacks_progress
         while not (self._stopped and waiter.updates.empty()):
-            is_idle = waiter in self._idling
+            is_idle = waiter in self._idle_waiters
             pause_s = (
                 FIRST_READ_DELAY_S if is_read_delayed else IDLE_REREAD_S if is_idle else REREAD_S
             )
             try:
                 async with asyncio.timeout(min(pause_s, deadline - now())):
-                    row = await waiter.updates.get()
+                    update = await waiter.updates.get()
             except TimeoutError:
                 if now() >= deadline and not is_read_delayed:
                     yield waiter.tracker.timeout()
                     return
-                row = None
-            if row is None:
+                update = None
+            if update is None:
                 if not self._stopped:
                     await self._catch_up(waiter, deadline - now(), with_events=not is_read_delayed)
                 is_read_delayed = False
                 continue
-            if row.final and named and (row := await self._stored_end(waiter, row)) is None:
+            if (
+                update.final
+                and named
+                and (update := await self._stored_end(waiter, update)) is None
+            ):
                 continue
-            yield row
-            if row.final:
+            yield update
+            if update.final:
                 return
 
     # -- events -----------------------------------------------------------------------
@@ -238,7 +243,7 @@ class Answers:
             self._waiters.setdefault(id, []).append(waiter)
 
     def _remove(self, waiter: Waiter) -> None:
-        self._idling.pop(waiter, None)
+        self._idle_waiters.pop(waiter, None)
         for id in waiter.ids:
             self._waiters[id].remove(waiter)
             if not self._waiters[id]:
@@ -247,10 +252,10 @@ class Answers:
     def _on_event(self, topic: str, event: Event) -> None:
         """Pass an event's progress to each caller whose task it is about."""
         for waiter in [one for id in ids_in(event) for one in self._waiters.get(id, ())]:
-            if not waiter.is_before_task(event) and (row := waiter.tracker.progress(event)):
-                waiter.updates.put_nowait(row)
-                if row.outcome == "suspend":
-                    for id in (row.turn_id, *waiter.tracker.messages):
+            if not waiter.is_before_task(event) and (update := waiter.tracker.progress(event)):
+                waiter.updates.put_nowait(update)
+                if update.outcome == "suspend":
+                    for id in (update.turn_id, *waiter.tracker.messages):
                         self._index(waiter, id)
 
     def _on_result(self, row: LedgerRow) -> None:
@@ -275,7 +280,7 @@ class Answers:
         return waiter.read_span is not None and waiter.read_span == self._listening_span(waiter)
 
     def _make_idle(self, waiter: Waiter) -> None:
-        self._idling[waiter] = None
+        self._idle_waiters[waiter] = None
         if self._idle_check is None and not self._stopped:
             self._idle_check = asyncio.get_running_loop().call_later(
                 REREAD_S, self._wake_if_events_missed
@@ -284,7 +289,7 @@ class Answers:
     def _wake_if_events_missed(self) -> None:
         """Wake the idle callers that may have missed an event. One timer serves them all."""
         self._idle_check = None
-        idle, self._idling = self._idling, {}
+        idle, self._idle_waiters = self._idle_waiters, {}
         for waiter in idle:
             if self._has_missed_nothing(waiter):
                 self._make_idle(waiter)
@@ -304,8 +309,8 @@ class Answers:
         does not read them even for a suspended task.
         """
         named = is_named(waiter.event_id)
-        was_idle = waiter in self._idling
-        self._idling.pop(waiter, None)
+        was_idle = waiter in self._idle_waiters
+        self._idle_waiters.pop(waiter, None)
         are_rows_current = self._has_missed_nothing(waiter) and not was_idle
         try:
             async with asyncio.timeout(max(MIN_READ_TIMEOUT_S, left_s)):
@@ -346,11 +351,12 @@ class Answers:
         waiter.task = task
         waiter.read_span = self._listening_span(waiter)
         worked = waiter.worked
+        # Only a known success needs no new read. A failed task may have been retried since.
         if worked is None or worked.result is None or worked.result.outcome != "ack":
             worked = await self._ledger.with_result(task.handle, waiter.event_id)
-        if row := final_row(task, worked):
+        if end := final_row(task, worked):
             waiter.worked = worked
-            waiter.updates.put_nowait(row)
+            waiter.updates.put_nowait(end)
         elif worked is not None:  # its turn is suspended
             waiter.tracker.resumes_as(worked.turn_id)
             self._index(waiter, worked.turn_id)

@@ -24,10 +24,10 @@ from crewlet.sources.slack_text import (
     hidden_links,
 )
 
-SAID: Final = frozenset({"", "file_share", "thread_broadcast", "me_message"})
+USER_TEXT_SUBTYPES: Final = frozenset({"", "file_share", "thread_broadcast", "me_message"})
 """Message subtypes that contain a user's text. All other subtypes are notices."""
 
-MESSAGES: Final = frozenset({"message", "app_mention"})
+MESSAGE_EVENTS: Final = frozenset({"message", "app_mention"})
 UNKNOWN: Final = "unknown"
 
 CHANNEL_KIND: Final = ":channel-kind"
@@ -37,9 +37,9 @@ CONTEXT: Final = (CHANNEL_KIND, THREAD, ANSWER)
 """Pseudo-headers that the node adds: the `channel_type` of an event without one, the thread of a
 reaction's message, and whether a reaction is a person's answer to an agent."""
 
-_BOT: Final = "bot_message"
-_DIRECT: Final = frozenset({"im", "app_home"})
-_GROUP: Final = "mpim"
+_BOT_SUBTYPE: Final = "bot_message"
+_ONE_TO_ONE_TYPES: Final = frozenset({"im", "app_home"})
+_GROUP_MESSAGE_TYPE: Final = "mpim"
 _ID: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
 _STAMP: Final = re.compile(r"[0-9]{1,20}(\.[0-9]{1,12})?")
 
@@ -76,16 +76,17 @@ def read(
         event = {"channel_type": channel_kind, **event}
     kind = fields.text(event, "type")
     subtype = fields.text(event, "subtype")
-    if kind in MESSAGES and subtype == "message_changed":
+    if kind in MESSAGE_EVENTS and subtype == "message_changed":
         reading = _edited(event)
-    elif kind in MESSAGES and subtype == "message_deleted":
+    elif kind in MESSAGE_EVENTS and subtype == "message_deleted":
         reading = _deleted(event)
-    elif kind in MESSAGES:
+    elif kind in MESSAGE_EVENTS:
         return _message(event, envelope, subtype)
     elif kind == "reaction_added" and header(headers, ANSWER):
         reading = _reaction_as_reply(event, header(headers, THREAD))
     else:
         reading = _other(event)
+    # A new message has its id as `occurrence`. For any other event, one is made from its fields.
     at = stamp(event, "event_ts")
     address = reading.address
     parts = (address.channel, address.message, kind, subtype, reading.sender, at)
@@ -107,11 +108,11 @@ def stamp(payload: object, *path: str) -> str:
 def is_direct(event: Payload, channel: str) -> bool:
     """Detect a direct or group message by its channel type, else by the channel id."""
     kind = fields.text(event, "channel_type")
-    return kind == _GROUP or _is_private(kind, channel)
+    return kind == _GROUP_MESSAGE_TYPE or _is_one_to_one(kind, channel)
 
 
-def _is_private(kind: str, channel: str) -> bool:
-    return kind in _DIRECT or (not kind and channel.startswith("D"))
+def _is_one_to_one(kind: str, channel: str) -> bool:
+    return kind in _ONE_TO_ONE_TYPES or (not kind and channel.startswith("D"))
 
 
 def _message(event: Payload, envelope: Payload, subtype: str) -> SlackReading:
@@ -119,20 +120,23 @@ def _message(event: Payload, envelope: Payload, subtype: str) -> SlackReading:
     text = fields.text(event, "text")
     sender = _sender(event)
     channel = identifier(event, "channel")
-    names = list(called(text)) if subtype in SAID or subtype == _BOT else []
-    if subtype in SAID and _is_private(fields.text(event, "channel_type"), channel):
+    # `called` yields the ids of the users and groups that the text mentions.
+    names = list(called(text)) if subtype in USER_TEXT_SUBTYPES or subtype == _BOT_SUBTYPE else []
+    if subtype in USER_TEXT_SUBTYPES and _is_one_to_one(
+        fields.text(event, "channel_type"), channel
+    ):
         names += _receiver(envelope, sender)
     facts = _facts(event, event)
     return SlackReading(
         address=_address(event, event),
         sender=sender,
         addressed=distinct(names, sender),
-        from_human=subtype in SAID and not by_bot(event),
+        from_human=subtype in USER_TEXT_SUBTYPES and not by_bot(event),
         content=event,
         facts=facts,
         occurrence=facts.get("message_id", ""),
         involved=_thread_author(event),
-        sender_follows=subtype in SAID or subtype == _BOT,
+        sender_follows=subtype in USER_TEXT_SUBTYPES or subtype == _BOT_SUBTYPE,
     )
 
 
@@ -143,7 +147,7 @@ def _edited(event: Payload) -> SlackReading:
     sender = _sender(after)
     old = fields.at(before, "text")
     new = fields.text(after, "text")
-    is_message = fields.text(after, "subtype") in SAID and not by_bot(after)
+    is_message = fields.text(after, "subtype") in USER_TEXT_SUBTYPES and not by_bot(after)
     from_human = is_message and isinstance(old, str) and old != new and bool(new.strip())
     mentioned_before = set(called(old)) if isinstance(old, str) else set()
     added = (name for name in called(new) if name not in mentioned_before) if from_human else ()
@@ -238,9 +242,9 @@ def _receiver(envelope: Payload, sender: str) -> list[str]:
 
     With user tokens, the sender can be one of them. A bot comes before a person.
     """
-    every = fields.items(envelope, "authorizations")
-    bots = [entry for entry in every if fields.flag(entry, "is_bot")]
-    named = [identifier(entry, "user_id") for entry in (*bots, *every)]
+    accounts = fields.items(envelope, "authorizations")
+    bots = [entry for entry in accounts if fields.flag(entry, "is_bot")]
+    named = [identifier(entry, "user_id") for entry in (*bots, *accounts)]
     users = fields.items(envelope, "authed_users")
     named += [user for user in users if isinstance(user, str) and _ID.fullmatch(user)]
     return [user_id for user_id in named if user_id and user_id != sender][:1]

@@ -7,7 +7,12 @@ from runs_bench import Bench, message, on_benches, work_of
 
 from actors.delivery import Ack, Defer, PartialOutcome
 from crewlet.turns.runs.state_machine import RunState
-from crewlet.turns.stages import RESERVED_DELIVERIES, UNRECORDED, CheckHolds, OfferRunAnswers
+from crewlet.turns.stages import (
+    ANSWER_NOT_RECORDED,
+    RESERVED_DELIVERIES,
+    CheckHolds,
+    OfferRunAnswers,
+)
 
 ONE = timedelta(seconds=1)
 
@@ -77,7 +82,7 @@ def test_an_answer_that_cannot_be_recorded_keeps_its_place() -> None:
         answer = message("m1", bench.clock.now() + ONE)
         bench.broker.shelves.down = True
         outcome = await OfferRunAnswers(bench.runs)(work_of(answer))
-        assert outcome == Defer(UNRECORDED, retry_after_s=1.0)
+        assert outcome == Defer(ANSWER_NOT_RECORDED, retry_after_s=1.0)
         bench.broker.shelves.down = False
         assert await OfferRunAnswers(bench.runs)(work_of(answer, count=2)) is None
         assert (await bench.row()).state is RunState.RESUMING

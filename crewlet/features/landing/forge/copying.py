@@ -73,15 +73,16 @@ class PostCopier:
         self._approvers = self._host.company().approvers_of(item.assignee or "")
         self._by = people.author(sender_of(one))
         self._is_edit = one.payload["action"] == "edited"
-        self._approves = post_of(one).get("state") == "approved"
-        self._ahead = max_clock_offset(forge.api.skew)
-        self._copy = Copy(0, datetime.fromtimestamp(one.at, UTC), _review(one), number_of(one))
-        self._written_at = whole_seconds(self._copy.at - self._ahead)
+        self._is_approving_review = post_of(one).get("state") == "approved"
+        self._max_clock_offset = max_clock_offset(forge.api.skew)
+        self._copy = Copy(0, datetime.fromtimestamp(one.at, UTC), _review_id(one), number_of(one))
+        # The forge's clock may be ahead of ours, so take the earliest time that the post can have.
+        self._written_at = whole_seconds(self._copy.at - self._max_clock_offset)
 
     async def record_without_copy(self) -> None:
         """Store a post without copying it, so that it can stop a merge but not direct the agent."""
         text = issues.whole_text_of(self._post())
-        if text or self._approves:
+        if text or self._is_approving_review:
             await self._record_uncopied(hidden=text)
             await self._reject_void_automerge(text, is_stale=False)
 
@@ -92,7 +93,8 @@ class PostCopier:
         was written before the request that is open now.
         """
         text = issues.copied_text_of(self._post())
-        if self._approves and not (self._is_edit or timing == "before_reopening"):
+        if self._is_approving_review and not (self._is_edit or timing == "before_reopening"):
+            # An approving review is no approval if it has words, or if its author may not push.
             is_no_approval = text or await self._people.has_only_a_role(sender_of(self._event))
             await self._record_uncopied(is_approval=not is_no_approval)
         if not text:
@@ -100,18 +102,25 @@ class PostCopier:
         parsed = read_comment(text, self._names, self._item.key)
         is_approval = parsed.meaning == "go-ahead" and self._by.name in self._approvers
         requests = await self._open_requests() if is_approval else []
-        later = [run for run in requests if self._written_at < whole_seconds(run.opened_at)]
+        newer_requests = [
+            run for run in requests if self._written_at < whole_seconds(run.opened_at)
+        ]
         # A newer request that is not about a merge, as for a tool call, must not get this approval.
-        if not all(map(asked_merge_of, later)):
+        if not all(map(asked_merge_of, newer_requests)):
             await self._reply("early", TOO_EARLY.format(login=sender_of(self._event)))
             return
         if not parsed.run_id and any(map(_needs_id, requests)):
             await self._reply("no-id", NEEDS_ID)
-        # A void command is copied as a guest's comment, which can approve nothing.
+        # A void command is copied as a guest's comment, which can approve nothing. An approval that
+        # is older than the merge request counts only if the commit was already visible then.
         is_stale = timing != "timely"
-        is_void = self._is_edit or is_stale or (bool(later) and not await self._was_shown())
+        is_void = (
+            self._is_edit
+            or is_stale
+            or (bool(newer_requests) and not await self._was_commit_visible())
+        )
         is_void |= await self._reject_void_automerge(text, is_stale=is_stale)
-        await self._announce_copy()
+        await self._store_pending_copy()
         if not (is_void or self._by.guest) and (parsed.meaning == "go-ahead" or parsed.automerge):
             await self._remember_approval(is_automerge=parsed.automerge)
         by = replace(self._by, guest=self._by.guest or is_void)
@@ -129,7 +138,7 @@ class PostCopier:
         if not is_collaborator:
             await self._record_uncopied(text, "" if hidden == text else hidden)
             return
-        await self._announce_copy()
+        await self._store_pending_copy()
         by = replace(self._by, guest=True)
         await self._write(within(text, issues.MAX_BODY_BYTES), text, by, op_id, set())
 
@@ -169,13 +178,13 @@ class PostCopier:
             self._by.name, is_automerge, self._copy.number, id, wording.digest
         )
 
-        def watching(link: ForgeLink) -> ForgeLink:
+        def with_approval(link: ForgeLink) -> ForgeLink:
             latest = {
                 (one.by, one.is_automerge): one for one in (*link.approval_comments, approval)
             }
             return replace(link, approval_comments=tuple(latest.values()))
 
-        await self._links.change(self._item.id, watching)
+        await self._links.change(self._item.id, with_approval)
 
     async def _write(self, text: str, whole: str, by: Author, op_id: str, people: set[str]) -> None:
         position = await ForgeTracker(self._host).comment(self._item, text, by, op_id, people)
@@ -190,7 +199,7 @@ class PostCopier:
     def _post(self) -> Payload:
         """Return the post. The text of an approving review that only thanks is left out."""
         post = post_of(self._event)
-        if self._approves and not has_words(fields.text(post, "body"), self._names):
+        if self._is_approving_review and not has_words(fields.text(post, "body"), self._names):
             return {**post, "body": ""}
         return post
 
@@ -212,11 +221,13 @@ class PostCopier:
             thread=self._copy.number,
             read_at=self._host.clock.now(),
             review=self._copy.review,
-            commit=fields.text(post_of(self._event), "commit_id") if self._approves else "",
+            commit=fields.text(post_of(self._event), "commit_id")
+            if self._is_approving_review
+            else "",
         )
         await self._links.change(self._item.id, lambda link: _with_uncopied(link, post))
 
-    async def _announce_copy(self) -> None:
+    async def _store_pending_copy(self) -> None:
         """Store in the item's link that this copy is about to be written.
 
         The seat may be woken by the copy before its position is stored, and must still know its
@@ -226,17 +237,17 @@ class PostCopier:
         number = self._copy.number
         last = max((start_of(one.position) for one in self._item.history), default=0)
 
-        def announced(link: ForgeLink) -> ForgeLink:
+        def with_pending_copy(link: ForgeLink) -> ForgeLink:
             return replace(
                 link,
                 replies_to=number,
                 has_outsider_text=link.has_outsider_text or self._by.guest or self._is_edit,
                 login=self._login,
-                ahead_s=self._ahead.total_seconds(),
+                ahead_s=self._max_clock_offset.total_seconds(),
                 copying=(self._by.name, replace(self._copy, position=last)),
             )
 
-        await self._links.change(self._item.id, announced)
+        await self._links.change(self._item.id, with_pending_copy)
 
     async def _answers_for(self, text: str) -> set[str]:
         """Return the people in whose name this comment answers the agent's open questions.
@@ -263,7 +274,7 @@ class PostCopier:
             if run.origin.conversation_identity == f"{TRACKER}:{self._item.key}"
         ]
 
-    async def _was_shown(self) -> bool:
+    async def _was_commit_visible(self) -> bool:
         """Whether the waiting commit was already visible when the post was written."""
         landings = await LandingStore(self._host.store).of_item(self._item.id)
         return any(
@@ -284,7 +295,7 @@ def _needs_id(run: Run) -> bool:
 
 
 def _with_copy(link: ForgeLink, copy: Copy) -> ForgeLink:
-    """Add the finished copy to the link, once, and clear what `_announce_copy` has stored."""
+    """Add the finished copy to the link, once, and clear what `_store_pending_copy` has stored."""
     link = replace(link, copying=None)
     if not copy.position or any(one.position == copy.position for one in link.copies):
         return link
@@ -292,9 +303,10 @@ def _with_copy(link: ForgeLink, copy: Copy) -> ForgeLink:
 
 
 def _with_uncopied(link: ForgeLink, post: Act) -> ForgeLink:
-    """Add the post to the link. Objections have their own limit, so no courtesy pushes one out.
+    """Add the post to the link.
 
-    Beyond it, one act without a text stands for each writer's earlier objections.
+    Objections have their own limit, so that other posts, such as thanks, cannot push one out.
+    Beyond that limit, one act without a text stands for each writer's earlier objections.
     """
     if any(replace(one, read_at=post.read_at) == post for one in link.uncopied):
         return link
@@ -302,12 +314,12 @@ def _with_uncopied(link: ForgeLink, post: Act) -> ForgeLink:
     objections = [one for one in posts if one.is_objection]
     others = [one for one in posts if one not in objections]
     earlier = objections[:-MAX_REMEMBERED_POSTS]
-    lost = {one.by: replace(one, text="", is_cut=True, text_key="") for one in earlier}
+    placeholders = {one.by: replace(one, text="", is_cut=True, text_key="") for one in earlier}
     kept = (*objections[-MAX_REMEMBERED_POSTS:], *others[-MAX_REMEMBERED_POSTS // 2 :])
-    return replace(link, uncopied=(*lost.values(), *kept))
+    return replace(link, uncopied=(*placeholders.values(), *kept))
 
 
-def _review(one: Delivery) -> int | None:
+def _review_id(one: Delivery) -> int | None:
     """Return the id of the review to which a post belongs. Gitea's timeline has its own ids."""
     if review := fields.obj(one.payload, "review"):
         return fields.number(review, "review_id") or fields.number(review, "id")

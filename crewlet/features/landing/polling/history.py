@@ -1,4 +1,7 @@
-"""Reads all that has happened on one issue or pull request, as webhooks would have told it."""
+"""Reads all that has happened on one issue or pull request, as webhooks would have told it.
+
+Both are called a thread here. GitHub and Gitea list both as issues.
+"""
 
 from crewlet.features.landing.polling import other_posts
 from crewlet.features.landing.polling.deliveries import (
@@ -46,6 +49,7 @@ class HistoryReader:
             pull = await self._api.get(path) if issue.get("pull_request") else {}
             found = await read(issue, pull, path)
         except PostFailed as failure:
+            # A permanent failure is an error too, unless the issue itself is gone.
             if failure.kind != "permanent" or await read_issue(self._api, self._path, number):
                 raise
             return []
@@ -55,9 +59,9 @@ class HistoryReader:
 
     async def _of_github(self, issue: Payload, pull: Payload, path: str) -> list[Delivery]:
         number = fields.number(issue, "number")
-        lines = await lists.whole(self._api, f"{path}/comments") if pull else []
+        line_comments = await lists.whole(self._api, f"{path}/comments") if pull else []
         timeline = await lists.whole(self._api, f"{self._path}/issues/{number}/timeline")
-        found = deliveries(issue, pull, timeline, lines)
+        found = deliveries(issue, pull, timeline, line_comments)
         if not self._with_all_acts:
             return found
         others = other_posts.of_github(pull, timeline) if pull else ()
@@ -72,18 +76,21 @@ class HistoryReader:
         timeline = [of_gitea(one, reviews) for one in entries]
         if not self._with_all_acts:
             return deliveries(issue, pull, timeline, [])
-        with_lines = {one.get("id") for one in reviews if one.get("comments_count")}
+        with_line_comments = {one.get("id") for one in reviews if one.get("comments_count")}
         for index, one in enumerate(timeline):
-            if one["event"] == "reviewed" and one.get("review_id") in with_lines:
-                lines = await lists.whole(self._api, f"{path}/reviews/{one['review_id']}/comments")
-                timeline[index] = other_posts.with_lines(one, lines, entries)
+            if one["event"] == "reviewed" and one.get("review_id") in with_line_comments:
+                line_comments = await lists.whole(
+                    self._api, f"{path}/reviews/{one['review_id']}/comments"
+                )
+                timeline[index] = other_posts.with_lines(one, line_comments, entries)
         others = other_posts.of_gitea(pull, timeline, reviews)
+        # Gitea gives both ends of a dependency the same entry. Only the blocked thread keeps it.
         if any(one.get("type") == "add_dependency" for one in timeline):
-            timeline = other_posts.without_blocking(timeline, await self._blocked_by(issue))
+            timeline = other_posts.without_blocking(timeline, await self._threads_blocked_by(issue))
         all_entries = other_posts.entries(issue, pull, timeline)
         return [*deliveries(issue, pull, timeline, []), *others, *all_entries]
 
-    async def _blocked_by(self, issue: Payload) -> list[Payload]:
+    async def _threads_blocked_by(self, issue: Payload) -> list[Payload]:
         """Return the threads that this one blocks on Gitea, or [] if dependencies are off."""
         try:
             return await lists.whole(self._api, f"{self._path}/issues/{issue['number']}/blocks")

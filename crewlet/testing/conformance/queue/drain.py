@@ -2,6 +2,11 @@
 
 The numbers of a case are the lines of tests/contract.md that it checks. A message's headroom is the
 number of deliveries that it has left: 24 on its first delivery.
+
+`box.flows(reader)` sends a message named "control" and waits until the reader has it. That proves
+that the reader works, so that a later silence is due to the pause. `box.recalled()` waits until the
+broker knows that the paused queue no longer fetches. `box.peer()` opens the same mailbox through
+another queue, which is not paused.
 """
 
 import asyncio
@@ -74,13 +79,13 @@ async def a_pause_that_crosses_an_attachment_pauses_it(bench: Bench) -> None:
     box = await bench.mailbox()
     readers = [Reader() for _ in range(ROUNDS)]
     for iterations, reader in enumerate(readers):
-        mine = MailboxFixture(bench, await bench.queue(), box.mailbox)
-        attaching = asyncio.create_task(mine.subscribe(reader))
+        on_new_queue = MailboxFixture(bench, await bench.queue(), box.mailbox)
+        subscribing = asyncio.create_task(on_new_queue.subscribe(reader))
         for _ in range(iterations):
             await asyncio.sleep(0)
-        await mine.queue.pause_delivery()
-        await attaching
-        await mine.recalled()
+        await on_new_queue.queue.pause_delivery()
+        await subscribing
+        await on_new_queue.recalled()
     await box.send("a")
     await bench.silence()
     assert [reader.names for reader in readers] == [[] for _ in readers]
@@ -93,11 +98,11 @@ async def a_message_that_races_a_pause_reaches_the_next_reader(bench: Bench) -> 
     """A paused reader may have fetched and requeued it. It does not wait for the ack window."""
     box = await bench.mailbox()
     for iterations in range(ROUNDS):
-        mine = MailboxFixture(bench, await bench.queue(), box.mailbox)
-        await mine.subscribe(Reader())
+        on_new_queue = MailboxFixture(bench, await bench.queue(), box.mailbox)
+        await on_new_queue.subscribe(Reader())
         for _ in range(iterations):
             await asyncio.sleep(0)
-        await mine.queue.pause_delivery()
+        await on_new_queue.queue.pause_delivery()
     await box.send("a")
     await (await box.subscribe()).until("a")
 
@@ -157,20 +162,20 @@ async def a_handler_that_starts_during_a_drain_is_waited_for(bench: Bench) -> No
     """However a message and the pause race, no handler runs or starts once the wait returns 0."""
     box = await bench.mailbox()
     for iterations in range(ROUNDS):
-        mine = MailboxFixture(bench, await bench.queue(), box.mailbox)
-        reader = await mine.subscribe()
+        on_new_queue = MailboxFixture(bench, await bench.queue(), box.mailbox)
+        reader = await on_new_queue.subscribe()
         sending = asyncio.create_task(box.send(f"{iterations:02}"))
         for _ in range(iterations):
             await asyncio.sleep(0)
-        await mine.queue.pause_delivery()
-        assert await mine.queue.wait_for_handlers(5.0) == 0
+        await on_new_queue.queue.pause_delivery()
+        assert await on_new_queue.queue.wait_for_handlers(5.0) == 0
         begun = len(reader.calls)
         ended = reader.ended
         await sending
         assert begun == ended
-        await mine.queue.detach(*mine.pair)
+        await on_new_queue.queue.detach(*on_new_queue.pair)
         assert len(reader.calls) == begun, "a handler started after the drain was over"
-        await mine.queue.stop()
+        await on_new_queue.queue.stop()
     rest = await box.subscribe()
     await box.flows(rest)
     await box.emptied()

@@ -60,33 +60,35 @@ class Judge:
                 where = listed([shown(path) for path in error.paths]) or one_line(str(error), 300)
                 text = f"{CHECK_FAILED}: {head[:7]} has a conflict with {base}: {where}."
                 return CheckResult(verdict="failed", head=head, text=text, reason="conflict")
-            finding = ""
+            old_git_doubt = ""
             try:
                 repository = await self._runner.repository()
+                # Git can bring back, without a conflict, text that the branch has removed again.
                 if restored := await restored_by(repository, tips.base, head, commit):
-                    return _with_restored(head, base, restored)
+                    return _failure_for_restored_text(head, base, restored)
             except GitTooOld:
-                finding = OLD_GIT
+                old_git_doubt = OLD_GIT
             changes = await self._changes(tips.base, commit)
             if not changes:
                 return unchanged(tips)
-            if marked := await checkout.markers(tips.base):
-                return _with_markers(head, marked)
+            if files_with_markers := await checkout.markers(tips.base):
+                return _failure_for_conflict_markers(head, files_with_markers)
             ran = await self._runner.run(checkout, tips)
         await self._on_ran(ran)
         tested_on = f"on {head[:7]} with {base}"
         # A sentence for each submodule that the checkout could not update, or ''.
-        lacking = one_line(" ".join(checkout.unfilled.values()), 600)
+        submodule_notes = one_line(" ".join(checkout.unfilled.values()), 600)
         if ran.failure:
-            return (await self._failed(tips, ran, tested_on)).with_sentence(lacking)
+            return (await self._failed(tips, ran, tested_on)).with_sentence(submodule_notes)
         result = passed_by(
             ran, head, f"{quoted_command(self._spec.check)} {tested_on}"
-        ).with_sentence(lacking)
+        ).with_sentence(submodule_notes)
         if self._spec.merges and not self._is_approved:
+            # Look for reasons why a person must approve the change, although it has passed.
             work = Candidate(tips, commit, changes, self._start, self._undone)
             result = await with_findings(result, self._runner, work)
         return structs.replace(
-            result.with_sentence(finding), tested=commit, doubt=result.doubt or finding
+            result.with_sentence(old_git_doubt), tested=commit, doubt=result.doubt or old_git_doubt
         )
 
     async def _failed(self, tips: Tips, ran: CheckRun, tested_on: str) -> CheckResult:
@@ -96,16 +98,16 @@ class Judge:
         result = structs.replace(result, timed_out=ran.timed_out, in_setup=ran.in_setup)
         # A base that has passed before may fail now, as when a service or a registry is down.
         if tips.base and (await self._runner.run_on_base(tips)).failure:
-            red = f"The check fails on {tips.base_name} without this work too."
-            return structs.replace(result.with_sentence(red), reason="base")
+            base_fails_too = f"The check fails on {tips.base_name} without this work too."
+            return structs.replace(result.with_sentence(base_fails_too), reason="base")
         return structs.replace(result, reason="check")
 
     async def _changes(self, base: str, commit: str) -> dict[str, str]:
         """Return git's status letter, such as A or M, for each path that the commit changes."""
         repository = await self._runner.repository()
         start = base or await repository.fork_point(base, commit)
-        plain = ("-r", "-z", "--name-status", "--ignore-submodules=none")
-        words = (await repository.git("diff-tree", *plain, start, commit)).split("\0")
+        options = ("-r", "-z", "--name-status", "--ignore-submodules=none")
+        words = (await repository.git("diff-tree", *options, start, commit)).split("\0")
         return dict(zip(words[1::2], words[::2], strict=False))
 
 
@@ -119,7 +121,7 @@ def passed_by(ran: CheckRun, head: str, what: str) -> CheckResult:
     )
 
 
-def _with_restored(head: str, base: str, paths: set[str]) -> CheckResult:
+def _failure_for_restored_text(head: str, base: str, paths: set[str]) -> CheckResult:
     """Return the failure for a merge that would silently undo the branch's own corrections."""
     where = listed([shown(path) for path in sorted(paths)])
     text = (
@@ -130,7 +132,7 @@ def _with_restored(head: str, base: str, paths: set[str]) -> CheckResult:
     return CheckResult(verdict="failed", head=head, text=text, output=advice, reason="conflict")
 
 
-def _with_markers(head: str, paths: list[str]) -> CheckResult:
+def _failure_for_conflict_markers(head: str, paths: list[str]) -> CheckResult:
     """Return the failure for a commit that adds conflict markers to these files."""
     where = listed([shown(path) for path in paths])
     text = f"{CHECK_FAILED}: {head[:7]} adds the markers of a conflict to {where}."

@@ -1,4 +1,8 @@
-"""Reads the tracker, the stored acts and the mailboxes for one decision, each record once."""
+"""Reads the tracker, the stored acts and the mailboxes for one decision, each record once.
+
+The decision is whether a branch may be merged. The stored acts say what people have done on an item
+or in a conversation, such as an objection in a chat, which the tracker's history does not show.
+"""
 
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
@@ -65,26 +69,27 @@ class ReadCache:
 
     async def preload(self, keys: Sequence[str]) -> None:
         """Read these items, all acts and all links at once, for decisions on many items."""
-        self._keep(await self.read(ANCESTRIES, Names(names=tuple(keys))))
+        self._cache_ancestry(await self.read(ANCESTRIES, Names(names=tuple(keys))))
         for table in (ORIGINS, IN_CONVERSATIONS, ON_ITEMS):
             await self.load(table)
         self.forge = self.forge and await self.forge.preloaded()
 
     async def read_items(self, landing: Landing) -> None:
         """Read each of the branch's items once, for all questions that a merge has about it."""
+        # A dossier has the answers to four queries. Each is cached as if it had been read alone.
         for item in landing.items:
             key, since = item.key, position_text(item.read_position) if item.read_position else ""
-            with suppress(Rejected):  # it was purged, which each question then finds
+            with suppress(Rejected):  # the item was purged; each later read of it raises again
                 found = await self.read(DOSSIER, OfWork(key=key, seat=landing.seat, since=since))
                 self._answers |= {
-                    _name(SHOW, Show(key=key)): found.item,
-                    _name(ELIGIBILITY, OfSeat(key=key, seat=landing.seat)): found.eligibility,
-                    _name(HISTORY, ItemHistory(key=key, since=since)): found.history,
-                    _name(ANCESTRY, OneItem(key=key)): found.ancestry,
+                    _cache_key(SHOW, Show(key=key)): found.item,
+                    _cache_key(ELIGIBILITY, OfSeat(key=key, seat=landing.seat)): found.eligibility,
+                    _cache_key(HISTORY, ItemHistory(key=key, since=since)): found.history,
+                    _cache_key(ANCESTRY, OneItem(key=key)): found.ancestry,
                 }
 
     async def read[A: Struct, R](self, question: Question[A, R], args: A) -> R:
-        key = _name(question, args)
+        key = _cache_key(question, args)
         if key not in self._answers:
             logs = self.host.state_logs
             if all(domain.name != question.domain for domain in logs.domains()):
@@ -92,8 +97,8 @@ class ReadCache:
             if self._exact:
                 answer = await logs.read(question, args, surface="seat")
             else:
-                known = Freshness(level="stale", min_position=logs.floors.of(STREAM))
-                answer = await logs.read(question, args, surface="rest", freshness=known)
+                local = Freshness(level="stale", min_position=logs.floors.of(STREAM))
+                answer = await logs.read(question, args, surface="rest", freshness=local)
             self._answers[key] = answer.value
         return cast("R", self._answers[key])
 
@@ -101,15 +106,15 @@ class ReadCache:
         """Return the item, followed by each goal above it."""
         if key not in self._items:
             ancestry = await self.read(ANCESTRY, OneItem(key=key))
-            self._keep(ancestry)
-            self._items[key] = ancestry.items[0]  # the key may be an earlier one
+            self._cache_ancestry(ancestry)
+            self._items[key] = ancestry.items[0]  # `key` may be a former key of the item
         found = [self._items[key]]
-        for item in found:  # it grows
+        for item in found:  # the loop also visits the goals that it appends
             known = {one.id for one in found}
             found += (self._items[one.goal] for one in item.goals if one.goal not in known)
         return found
 
-    def _keep(self, ancestry: Ancestry) -> None:
+    def _cache_ancestry(self, ancestry: Ancestry) -> None:
         self._items |= {name: one for one in ancestry.items for name in (one.key, one.id)}
         self.mentions |= ancestry.mentions
 
@@ -122,8 +127,9 @@ class ReadCache:
         """Raises UnreadableRow."""
         if (rows := self._tables.get(table)) is not None and key not in rows:
             return None
-        known = rows[key] if rows else None
-        return cast("T", known.value) if known else await table.get(self.host.store, key)
+        # `load` has None for a row that it could not decode. `get` then raises the error.
+        loaded = rows[key] if rows else None
+        return cast("T", loaded.value) if loaded else await table.get(self.host.store, key)
 
     async def mail(self, seat: str) -> list[Event | None]:
         """Return up to MAX_MESSAGES_READ + 1 of the seat's messages. None is a corrupt one."""
@@ -146,5 +152,5 @@ class ReadCache:
         return self._rights[giver, seat]
 
 
-def _name[A: Struct](question: Question[A, Any], args: A) -> tuple[str, bytes]:
+def _cache_key[A: Struct](question: Question[A, Any], args: A) -> tuple[str, bytes]:
     return question.name, msgspec.json.encode(args)

@@ -3,6 +3,9 @@
 A turn does this after the agent's answer. Outside turns, background/lander.py does.
 `Merger.attempt` is the entry. What people have decided is read after the check and just before the
 push, because a check may take long.
+
+A `Landing` is the stored state of one branch on its way to a merge. This module collects facts and
+applies them to that state as `inputs`. The rules in machine/ then decide the next state.
 """
 
 import hashlib
@@ -45,7 +48,7 @@ MAX_TRIES: Final = 3
 """How often a merge is checked and tried if the base keeps moving. Then a person is asked."""
 
 MAX_UNDONE: Final = 200
-"""With how many undone merges work is compared."""
+"""The most undone merges that a branch is compared with, to find work that brings one back."""
 
 
 async def _ignore(*_: object) -> None:
@@ -132,8 +135,10 @@ class Merger:
         Each verdict but a failure is stored in the landing. The caller stores a failure, because it
         decides who must fix it. `earlier` is the last verdict, which is reused if it still holds.
         """
-        is_queued = self.landing.state == "approved" and not self._in_turn
-        if not is_queued:  # check before joining the base's queue, so that a hang blocks no other
+        # Check before joining the base's queue, so that a check that hangs blocks no other branch.
+        # Work that is approved already joins at once, unless this is a turn. `_land` checks it.
+        joins_at_once = self.landing.state == "approved" and not self._in_turn
+        if not joins_at_once:
             result = await self.check(tips, earlier)
             async with self._controller.locked(self.landing) as apply:
                 result = await self._apply_result(result, apply)
@@ -159,23 +164,28 @@ class Merger:
         is_valid = earlier and retries.is_pass_still_valid(
             earlier, tips.head, tips.base, settings, now
         )
-        # A check after an approval skips the findings. If that approval is void now, check again.
+        # A check after an approval (`under_yes`) does not look for reasons to ask a person. If that
+        # approval is void now, check again.
         is_valid = is_valid and earlier and (self._has_direct_approval or not earlier.under_yes)
         if earlier and is_valid and await self._has_tested_commit(earlier):
             return earlier.with_obstacle("")
-        if merged := await self._if_merged(tips):
+        if merged := await self._verdict_if_merged(tips):
             return merged
-        own = await replay_if_needed(self.runner, tips, self.landing, self._controller.check_fence)
-        if own.tips.head != tips.head:
-            work = await self.work_at(own.tips, self.landing.work.unpushed)
+        own_work = await replay_if_needed(
+            self.runner, tips, self.landing, self._controller.check_fence
+        )
+        if own_work.tips.head != tips.head:
+            work = await self.work_at(own_work.tips, self.landing.work.unpushed)
             starts = (*self.landing.starts, tips.base)
-            await self.apply(inputs.Replayed(tips.head, work, starts, own.why_needs_person))
-        if own.verdict is not None:
-            return replace(own.verdict.with_sentence(own.note), base=tips.base, at=now)
-        result = (await self._run_check(own.tips, earlier)).with_sentence(own.note)
+            await self.apply(inputs.Replayed(tips.head, work, starts, own_work.why_needs_person))
+        if own_work.verdict is not None:
+            return replace(own_work.verdict.with_sentence(own_work.note), base=tips.base, at=now)
+        result = (await self._run_check(own_work.tips, earlier)).with_sentence(own_work.note)
         if result.verdict != "passed" or result.under_yes:
             return result
-        return replace(result.with_sentence(own.finding), doubt=result.doubt or own.finding)
+        return replace(
+            result.with_sentence(own_work.finding), doubt=result.doubt or own_work.finding
+        )
 
     async def _run_check(self, tips: Tips, earlier: CheckResult | None) -> CheckResult:
         """Have the `Judge` check the tips, and add the base, the settings and the time taken."""
@@ -206,9 +216,12 @@ class Merger:
         )
 
     async def _undone_elsewhere(self) -> tuple[UndoneMerge, ...]:
-        """Return the latest undone merges of other items. The undo of its own item is a refusal."""
-        own = {item.id for item in self.landing.items}
-        others = (one for one in await self._controller.store.undone() if one.id not in own)
+        """Return the latest undone merges of other items in this repository.
+
+        Those of the landing's own items are left out, because such an undo counts as a refusal.
+        """
+        own_ids = {item.id for item in self.landing.items}
+        others = (one for one in await self._controller.store.undone() if one.id not in own_ids)
         here = [one for one in others if is_same_repo(self._host, one.repo, self.landing.repo)]
         return tuple(here[:MAX_UNDONE])
 
@@ -233,7 +246,7 @@ class Merger:
         spec = self.runner.spec
         holds = HoldFinder(self._host, self.landing.seat, exact=True)
         refused = self.landing.refused
-        is_refused = await self._is_among(result, refused)
+        is_refused = await self._is_refused_change(result, refused)
         if result.verdict == "unchanged":
             goals = await holds.finished_goals(self.landing)
             self.landing = await apply(inputs.Unchanged(result, spec.merge, goals))
@@ -245,9 +258,11 @@ class Merger:
         hold = await holds.first_hold(self.landing) if spec.merges else None
         landing = self._controller.landings.get(self.landing.id, self.landing)
         consent = await consent_from(holds.reads, landing) if spec.merges else Consent()
-        unnoted = [one for one in refused_commits(landing, consent) if one not in refused]
-        is_refused = is_refused or await self._is_among(result, unnoted)
+        # `consent` may have refusals that the landing has not stored yet.
+        newly_refused = [one for one in refused_commits(landing, consent) if one not in refused]
+        is_refused = is_refused or await self._is_refused_change(result, newly_refused)
         is_paused = consent.mode(spec.merge) == "auto" and await self._host.is_paused(landing.seat)
+        # Items whose state was changed without the agent knowing of it at its last answer.
         for move in await moves_of(holds.reads, self.landing):
             self.landing = await apply(inputs.MovedBack(move))
         passed = inputs.Passed(
@@ -266,7 +281,7 @@ class Merger:
         self.landing = await apply(passed)
         return self.landing.check or result
 
-    async def _is_among(self, result: CheckResult, refused: Sequence[str]) -> bool:
+    async def _is_refused_change(self, result: CheckResult, refused: Sequence[str]) -> bool:
         """Whether passed work makes the same change as one of these commits."""
         if not refused or result.verdict != "passed":
             return False
@@ -311,7 +326,7 @@ class Merger:
             except GitFailed as error:
                 tips = await self.on_current_base()
                 # The push may have worked, and only its reply been lost.
-                if merged := await self._if_merged(tips):
+                if merged := await self._verdict_if_merged(tips):
                     await self.apply(inputs.Merged(merged, self._in_turn))
                     return merged
                 # The base has not moved, so the repository has refused for another reason.
@@ -344,7 +359,7 @@ class Merger:
         content = ("-m", await self._message(), f"{passed.tested}^{{tree}}")
         return await git(repository.clone.path, "commit-tree", *parents, *content, env=env)
 
-    async def _if_merged(self, tips: Tips) -> CheckResult | None:
+    async def _verdict_if_merged(self, tips: Tips) -> CheckResult | None:
         """Return the verdict `merged` if the base already has the passed work, or else None.
 
         That happens if a crash came between the push of the merge and its record.
@@ -400,5 +415,5 @@ def _is_flaky(result: CheckResult, earlier: CheckResult | None) -> bool:
     """Whether a check has passed after it failed, with no change that would explain it."""
     if earlier is None or result.verdict != "passed" or earlier.reason not in ("check", "base"):
         return False
-    is_mended = earlier.reason == "base" and earlier.base != result.base
-    return (earlier.head, earlier.settings) == (result.head, result.settings) and not is_mended
+    was_base_fixed = earlier.reason == "base" and earlier.base != result.base
+    return (earlier.head, earlier.settings) == (result.head, result.settings) and not was_base_fixed
