@@ -126,7 +126,7 @@ def kind_of(parameter: click.Parameter) -> str:
     """Return the kind of name that the parameter takes, or an empty text."""
     if "--on" in parameter.opts:
         return "node"
-    if {"--yes", "--seat"} & set(parameter.opts):
+    if {"--yes", "--seat"} & set(parameter.opts):  # as in `seat retire dev --yes dev`
         return "seat"
     if parameter.name == "parent" and parameter.metavar == "KEY":
         return "item"

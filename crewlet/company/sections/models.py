@@ -28,7 +28,7 @@ BASE_URLS: Final = {
 
 ANTHROPIC_VERSION: Final = "2026-10-21"
 EARLY_BEDROCK_VERSION: Final = "bedrock-2023-05-31"
-"""Bedrock has the later version only from Claude 4.7 on; see Anthropic's migration guide."""
+"""The API version for a Claude before 4.7 on Bedrock; see Anthropic's migration guide."""
 
 PROVIDER_KEYS: Final = (OWN_CLIENT, *BASE_URLS, "provider")
 
@@ -149,14 +149,18 @@ def _model(name: str, record: SectionValues, report: Report) -> ModelSpec:
         context_tokens=int(record.number("context_tokens", 0)) or None,
         rounds=int(record.number("rounds", 0)) or None,
     )
-    if endpoint.temperature is None or not _lacks_temperature(spec):
+    if endpoint.temperature is None or not _refuses_temperature(spec):
         return spec
     when = f"in version {spec.anthropic_version} of Anthropic's API"
     return structs.replace(spec, endpoint=without_temperature(endpoint, record, report, when))
 
 
 def _assumed_family(provider: str, record: SectionValues, key: str) -> str:
-    """Return the family of the platform's models, or '' for a gateway, which may serve any."""
+    """Return the family to assume if the model's name shows none.
+
+    It is '' for a gateway, which may serve any model, and for Gemma, which Gemini's API also
+    serves.
+    """
     if provider in ("azureanthropic", "vertexaianthropic"):
         return "claude"
     is_at_vendor = record.line("base_url").rstrip("/") in ("", BASE_URLS.get(provider))
@@ -165,8 +169,11 @@ def _assumed_family(provider: str, record: SectionValues, key: str) -> str:
     return {"anthropic": "claude", "gemini": "gemini"}.get(provider, "")
 
 
-def _lacks_temperature(spec: ModelSpec) -> bool:
-    """Whether a Claude refuses the field. The earlier version does so only while it thinks."""
+def _refuses_temperature(spec: ModelSpec) -> bool:
+    """Whether the model is a Claude whose requests must not have `temperature`.
+
+    ANTHROPIC_VERSION always refuses it, and EARLY_BEDROCK_VERSION only if the model thinks.
+    """
     if not spec.speaks_anthropic or spec.endpoint.family[0] != "claude":
         return False
     thinks = spec.endpoint.reasoning_effort not in ("", "auto", "none")

@@ -58,7 +58,7 @@ class Signals:
         event_id = named_id(handle, id)
         key = signal_key(handle, event_id, name)
         status = TaskStatus(handle=handle, id=id, state="running")
-        waiting = self._waiting_here(handle, event_id, name)
+        waiting = self._known_wait(handle, event_id, name)
         if waiting is None:
             facts = await self._facts(handle, id)
             status = status_of(handle, id, facts)
@@ -75,6 +75,7 @@ class Signals:
         winner = await add_signal(host.store, key, StoredStep(row, value))
         # Wake the wait after a repeat too, because the first sender may have died before it did.
         await host.runs.waits.arrived(handle, key, winner)
+        # If the task was erased since its status was read, the new signal must not outlive it.
         if (
             waiting is None
             and status_of(handle, id, await self._facts(handle, id)).reason == ERASED
@@ -84,11 +85,12 @@ class Signals:
         note = TOO_LATE if winner.row.kind == "timeout" else NOT_FIRST
         return structs.replace(status, note="" if winner.row.call == call else note)
 
-    def _waiting_here(
+    def _known_wait(
         self, handle: str, event_id: str, name: str
     ) -> tuple[TaskRef, datetime | None] | None:
         """Return the task and its wait's deadline, if this node knows that it is in this wait."""
         seat = self._owner.seat(handle)
+        # `seat.rows` has the seat's cancelled tasks. `send` must read their status, and refuse.
         if seat is None or not seat.is_current or event_id in seat.rows:
             return None
         for run in self._host.runs.of_message(handle, event_id):
@@ -107,6 +109,8 @@ class Signals:
         if steps.signals >= MAX_STEPS:
             raise NodeRefused(f"a task takes at most {MAX_STEPS:,} signals")
         task = TaskRef(event_id, steps.sent_at or (row and row.at) or host.clock.now())
+        # Signals are stored under the task's time of sending, `since`. If the row of a delayed task
+        # lacks that time, the event in its timer has it.
         if row is not None and row.since is None and row.due_at is not None:
             timer = await host.timers.get(key_of("due", handle, event_id))
             task = tasks_of(timer.event)[0] if timer else TaskRef(event_id, row.due_at)

@@ -200,7 +200,8 @@ class Scope:
         self.questions: set[str] = set()
         self.lessons: set[str] = set()
         self.names = {conversation}
-        self.rows: dict[str, set[str]] = {}  # on the leader: the keys that each index has given
+        self.rows: dict[str, set[str]] = {}
+        """Only on the node that leads the erasure: the keys found in each table's index."""
         self.add(*parts)
 
     def add(self, *parts: Part) -> None:

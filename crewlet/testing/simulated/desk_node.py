@@ -2,6 +2,10 @@
 
 They run a node's own code for the dispatch, timers, cancels and reflection, joined as in
 `crewlet.node.parts`.
+
+Each `_note` adds a record to the run's history, which the checkers judge. All kinds of record share
+the same fields: here `msg` is the task's id, `sent` a wall-clock time, `pos` the seconds until the
+task expires, and `key` the name of a turn.
 """
 
 import asyncio
@@ -80,7 +84,7 @@ class DeskNode:
     """The desks, the scheduler and the calls about tasks in one simulated process.
 
     `ids` maps the id of a task's event to the task's id. `latest_s` returns the latest time that
-    any node's clock has shown.
+    any node's clock has shown. `temper` draws the length and the outcome of each turn.
     """
 
     def __init__(
@@ -100,7 +104,8 @@ class DeskNode:
         self._ids = ids
         self._latest_s = latest_s
         self._turns = 0
-        self._offers: dict[str, tuple[int, int]] = {}
+        self._at_dispatch: dict[str, tuple[int, int]] = {}
+        """By seat: the fence and the store's count of failed reads when its dispatch began."""
         self._leases = LeaseCache(Timing())
         self._core = core = cast(NodeCore, _Core(host, broker))
         services = services_of(host, COMPANY, core.queue, ledger, broker.store)
@@ -169,7 +174,7 @@ class DeskNode:
     async def _dispatch(self, seat: SeatHandler, partition: Partition) -> Outcome | PartialOutcome:
         handle = seat.seat.handle
         fence = partition.fence.revision if partition.fence else 0
-        self._offers[handle] = fence, self._store.unread
+        self._at_dispatch[handle] = fence, self._store.unread
         for message in partition.messages:
             now_s = wall_s(self._clock.now())
             self._note("task_offered", seat=handle, msg=self._ids[message.id], sent=now_s)
@@ -180,8 +185,10 @@ class DeskNode:
         self._turns += 1
         name = f"turn {self._turns} of {self._name}"
         seat = turn.seat.handle
-        fence, unread = self._offers[seat]
-        code = "unread" if self._store.unread > unread else ""
+        fence, failed_reads_before = self._at_dispatch[seat]
+        # A node that could not read the ledger may run a finished task again. The code "unread"
+        # tells the checker to allow that.
+        code = "unread" if self._store.unread > failed_reads_before else ""
         for id in turn.task_ids:
             self._note("task_start", seat=seat, msg=id, fence=fence, key=name, code=code,
                        sent=self._latest_s())  # fmt: skip

@@ -73,16 +73,22 @@ class PauseTracker:
         self._released.set()
 
     async def _watch(self, root: Subtask | None) -> None:
+        """Release the waits once no step runs, and no other subtask may still begin one.
+
+        `root` is the handler's own asyncio task. A subtask that is busy outside a step reports
+        nothing, so it is polled at growing intervals, for at most SUBTASK_GRACE_S.
+        """
         idle_s = 0.0  # since the last step began or ended
         while self._waiting:
-            seen = self._step_changes
+            changes_before = self._step_changes
+            # Let a subtask that was just created reach its first step.
             for _ in range(0 if self._running_steps else YIELDS_TO_FIRST_STEP):
                 await asyncio.sleep(0)
             self._changed.clear()
             if self._running_steps:
                 await self._changed.wait()
-            elif seen != self._step_changes:
-                pass
+            elif changes_before != self._step_changes:
+                pass  # a step has just ended, and its subtask may begin another: look again
             elif root and idle_s < SUBTASK_GRACE_S and is_any_at_work(root, self._waiting):
                 pause_s = min(max(idle_s, MIN_POLL_S), SUBTASK_GRACE_S / 20)
                 idle_s += pause_s
@@ -92,5 +98,5 @@ class PauseTracker:
             elif self._waiting:
                 self.begin()
                 break
-            if seen != self._step_changes:
+            if changes_before != self._step_changes:
                 idle_s = 0.0

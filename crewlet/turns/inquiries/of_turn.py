@@ -108,7 +108,7 @@ class TurnInquiries:
             branch=branch.name if branch else "",
         )
         # A redelivered caller may arrive in one batch with newer messages. Those share this turn's
-        # answer, so they join its inquiry.
+        # answer, so they join its inquiry. `due` has the messages that still need a turn.
         if shared := [one for one in inquiries if {*one.callers} & {*one.due} & {*self._triggers}]:
             await self._join(shared[0], self._new_callers(inquiries))
         return tuple(
@@ -122,7 +122,7 @@ class TurnInquiries:
         if callers := self._new_callers(found):
             noted = [*self._noted_ids()[-MAX_NOTED_CALLERS:], *callers]
             await session.log.set_note(NOTE, msgspec.json.encode(noted).decode())
-            inquiries = inquiries or [Inquiry(id=new_id(), channel=self._asked_on())]
+            inquiries = inquiries or [Inquiry(id=new_id(), channel=self._callers_channel())]
             await self._join(inquiries[0], callers)
         is_known = any(question in one.questions for one in found)
         if is_known or await self._ledger.has(self._seat, question.reply):
@@ -174,10 +174,11 @@ class TurnInquiries:
         note = session.log.note(NOTE) if session else ""
         return msgspec.json.decode(note, type=list[str]) if note else []
 
-    def _asked_on(self) -> str:
+    def _callers_channel(self) -> str:
         """Return the channel id if the turn was woken by a colleague's question, else ''.
 
-        Such a question is always the only message of its turn, and the end of its run names it.
+        Such a question is always the only message of its turn. If that turn was suspended for a
+        run, the event of the run's end has the channel id too.
         """
         first = self._events[0]
         is_question = first.type in (types.A2A_REQUEST, *ENDS)

@@ -51,28 +51,30 @@ class SavedNotes:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._empty_under: dict[str, Fence | None] = {}
-        self._told_here: set[str] = set()
+        self._fence_when_empty: dict[str, Fence | None] = {}
+        """By seat: the fence of the lease during which a read found no notes."""
+        self._added_here: set[str] = set()
+        """The seats for which this node has stored a note."""
 
     async def add(self, handle: str, saved: SavedNote) -> None:
         """Store a note for a running turn of a seat on this node."""
-        self._told_here.add(handle)
+        self._added_here.add(handle)
         await NOTES.change(
             self._store, handle, lambda known: [*known, saved][-MAX_SAVED_NOTES:], []
         )
 
     async def of(self, handle: str, fence: Fence | None) -> list[SavedNote]:
         """Return the notes of a seat that this node owns under `fence`."""
-        if handle not in self._told_here and (handle, fence) in self._empty_under.items():
+        if handle not in self._added_here and (handle, fence) in self._fence_when_empty.items():
             return []
         if not (saved := await NOTES.get(self._store, handle) or []):
-            self._empty_under[handle] = fence
+            self._fence_when_empty[handle] = fence
         return saved
 
     async def retire(self, handle: str) -> None:
         await NOTES.delete(self._store, handle)
-        self._empty_under.pop(handle, None)
-        self._told_here.discard(handle)
+        self._fence_when_empty.pop(handle, None)
+        self._added_here.discard(handle)
 
 
 async def forget_note(store: Store, handle: str, id: str) -> None:

@@ -104,7 +104,7 @@ async def rows_before(
     # because the posts of bots are not sent, and others may get lost.
     if is_first or turn.events[-1].source in CHATS:
         thread = await _read(turn, threads)
-        missing = NOT_READ if thread is None else _not_sent(turn, description)
+        missing = NOT_READ if thread is None else _hint_on_webhook_gaps(turn, description)
     thread = thread or Thread()
     parts = _description_to_add(state, text, description or thread.description)
     read_ids = state.notes.get(READ_UP_TO, "").split()
@@ -186,19 +186,22 @@ async def _item_again(
     others = [post for post in thread.posts if post.by != turn.seat.handle]
     posts = _missing_posts(others, state, text)
     gap = gap_in(state.messages)
-    # In a small context, more would cost a summary in each turn.
-    room = gap.room if gap and gap.room else MAX_BYTES
-    parts = list(_task_again(state, text, thread))
+    # `gap.room` is the size that the conversation has outgrown. The posts get a quarter of it,
+    # because in a small context more would force a summary in each turn.
+    log_max_bytes = gap.room if gap and gap.room else MAX_BYTES
+    parts = list(_title_and_description_again(state, text, thread))
     if posts:
-        parts += _comments_again(state, posts, min(MAX_THREAD_CHARS, room // 4))
+        parts += _comments_again(state, posts, min(MAX_THREAD_CHARS, log_max_bytes // 4))
     if any(meta.trusted or meta.words for _, meta in parts):
         parts.append((READ_AGAIN, Metadata(kind="hint", stays=True)))
     return [*_as_background(parts, renewed=gap is not None), *_edit_notices(state, thread)]
 
 
-def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str, Metadata]]:
+def _title_and_description_again(
+    state: LogState, text: str, item: Thread
+) -> Iterator[tuple[str, Metadata]]:
     """Yield the item's title and description with their metadata, if the log lacks them."""
-    known = _plain(f"{orders.told_in(state.messages)} {_refused_text(state)}")
+    known = _normalized(f"{orders.told_in(state.messages)} {_refused_text(state)}")
     title = orders.words_of(state.notes, orders.TITLE, item.title)
     if _lacks(known, title):
         yield f"{TITLED} {title}", Metadata(trusted=True)
@@ -210,7 +213,7 @@ def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str,
 def _comments_again(
     state: LogState, posts: Sequence[Post], room: int
 ) -> list[tuple[str, Metadata]]:
-    """Return these posts as texts with their metadata. Equal metadata joins neighbours."""
+    """Return the posts' texts with metadata. Neighbours with equal metadata are joined."""
 
     def meta(part: tuple[str, Post | None]) -> Metadata:
         shown, post = part
@@ -238,7 +241,7 @@ def _metadata_for(text: str, words: str, by: str, max_chars: int = MAX_THREAD_CH
 
 def _lacks(known: str, words: str) -> bool:
     """Whether `words` is not empty, and its start does not occur in the text `known`."""
-    return bool(words) and f" {_plain(words)} "[:KNOWN_BY_CHARS] not in f" {known} "
+    return bool(words) and f" {_normalized(words)} "[:KNOWN_BY_CHARS] not in f" {known} "
 
 
 def _missing_posts(posts: Sequence[Post], state: LogState, new: str) -> list[Post]:
@@ -249,17 +252,17 @@ def _missing_posts(posts: Sequence[Post], state: LogState, new: str) -> list[Pos
     in the log by chance, and may withdraw the earlier post. A post that the provider has refused is
     never shown.
     """
-    known = _plain(" ".join([new, *_inputs(state)]))
-    instructions = _plain(orders.told_in(state.messages))
+    known = _normalized(" ".join([new, *_inputs(state)]))
+    instructions = _normalized(orders.told_in(state.messages))
     refused = _refused_text(state)
     lacking: list[Post] = []
     for post in posts:
-        text = _plain(post.text)
+        text = _normalized(post.text)
         may_withdraw = bool(lacking) and len(text) <= SHORT_POST_CHARS
-        words = f" {text} "
-        was_refused = words[:KNOWN_BY_CHARS] in f" {refused} "
+        padded = f" {text} "  # so that only whole words match
+        was_refused = padded[:KNOWN_BY_CHARS] in f" {refused} "
         is_only_data = _lacks(instructions, orders.words_of(state.notes, post.id, post.typed))
-        if (may_withdraw or is_only_data or words not in f" {known} ") and not was_refused:
+        if (may_withdraw or is_only_data or padded not in f" {known} ") and not was_refused:
             lacking.append(post)
     return lacking
 
@@ -268,7 +271,7 @@ def _description_to_add(state: LogState, text: str, description: str) -> list[tu
     """Return the description as a text to add, unless the model has it or it was refused."""
     if not description or _has_description(state, text, description):
         return []
-    was_refused = _plain(description)[:KNOWN_BY_CHARS] in _refused_text(state)
+    was_refused = _normalized(description)[:KNOWN_BY_CHARS] in _refused_text(state)
     return [] if was_refused else [_described(description, Metadata())]
 
 
@@ -290,10 +293,10 @@ def _inputs(state: LogState) -> list[str]:
 
 
 def _refused_text(state: LogState) -> str:
-    return _plain(" ".join(metadata_of(one).refused for one in state.messages))
+    return _normalized(" ".join(metadata_of(one).refused for one in state.messages))
 
 
-def _plain(text: str) -> str:
+def _normalized(text: str) -> str:
     """Drop quote marks and extra white space, so that an indented or quoted copy is equal."""
     return " ".join(word for word in text.split() if word != ">")
 
@@ -366,7 +369,7 @@ async def _read(turn: Turn, threads: Sequence[ReadThread]) -> Thread | None:
     return Thread()
 
 
-def _not_sent(turn: Turn, description: str) -> str:
+def _hint_on_webhook_gaps(turn: Turn, description: str) -> str:
     """Return a hint on what an outside issue's or page's webhook does not contain, or ''.
 
     The node does not fetch the comments there, because an internal comment could end up in a public
@@ -381,14 +384,14 @@ def _not_sent(turn: Turn, description: str) -> str:
 
 def _has_description(state: LogState, text: str, description: str) -> bool:
     """Whether the last description that the model reads is this one."""
-    wanted = _plain(description)
-    if wanted in _plain(text):
+    wanted = _normalized(description)
+    if wanted in _normalized(text):
         return True
     for message in (one for one in reversed(state.messages) if one["role"] == "user"):
         content = str(message["content"])
         if metadata_of(message).code == "description":
             _heading, _, shown = content.partition("\n\n")
             return shown == description
-        if wanted in _plain(content):
+        if wanted in _normalized(content):
             return True
     return False

@@ -36,7 +36,7 @@ class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     | a hint for later turns too   | `hint`    | `stays`, `insiders`, and one of `own`,        |
     |                              |           | `refused` or `background` with `renewed`      |
     | a notice of a gap            | `hint`    | `gap`, `room`                                 |
-    | a model's answer             |           | `progress`, `spoken`, `insiders`              |
+    | an assistant message         |           | `progress`, `spoken`, `insiders`              |
     | a tool's result              |           | `answer`, `failed`, `withheld`, `spoken`      |
     | a report of the seat's acts  |           | `own`, `insiders`, `renewed`                  |
 
@@ -60,7 +60,7 @@ class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     masked: bool = False
     """The result has `***` in the place of a secret."""
     leads: bool = False
-    """It is sent ahead of the input that it follows."""
+    """This hint is logged after an input, but sent to the model before that input."""
     trusted: bool = False
     """People or schedules wrote all of it, so it is not wrapped in data tags."""
     words: str = ""
@@ -73,15 +73,15 @@ class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):
     own: bool = False
     """A user message that reports what the seat said or did."""
     spoken: bool = False
-    """People or colleagues have read it: this result's call, or this text that came with calls."""
+    """People or colleagues have read the text of this assistant message, or of this tool call."""
     background: bool = False
     """It is a description or a thread that the node has fetched, and no new message."""
     renewed: bool = False
-    """A later turn gets it anew, so it is not kept."""
+    """The node builds this message again for a later turn, so this copy is not kept."""
     stays: bool = False
     """A hint that later turns need too."""
     alone: bool = False
-    """It is kept without the calls and results of its turn."""
+    """The message is kept, but the tool calls and results of its turn are not."""
     cut: bool = False
     """Its text was shortened."""
     gap: bool = False
@@ -142,20 +142,21 @@ def progress_in(messages: Sequence[Json]) -> Progress | None:
 def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
     """Return what is sent to the model. Later messages only add to its end, so it can be cached.
 
-    Some servers refuse a user message that follows anything but an answer. So neighbouring user
-    messages are joined, and an answer is put between a tool result and a new input. A hint is never
-    joined to a tool result, because a stranger could then imitate it; see `roles.alternating`.
+    Some servers accept a user message only after an assistant message. So neighbouring user
+    messages are joined, and an assistant message is put between a tool result and a new input. A
+    hint is never joined to a tool result, because a stranger could then imitate it; see
+    `roles.alternating`.
 
-    Some servers also refuse an empty answer, so that is left out. It gets no stand-in text, because
-    small models would copy that from then on.
+    Some servers also refuse an empty assistant message, so that is left out. It gets no stand-in
+    text, because small models would copy that from then on.
     """
     sent: list[Json] = [{"role": "system", "content": system}]
-    answer = None
+    turn_answer = None  # set if one of the latest tool results has ended its turn
     for message in _with_input_last(_in_call_order(messages)):
         meta = metadata_of(message)
         before = sent[-1]
         if message["role"] != "user":
-            answer = meta.answer or (answer if message["role"] == "tool" else None)
+            turn_answer = meta.answer or (turn_answer if message["role"] == "tool" else None)
             if message["role"] == "tool" or text_of(message) or message.get("tool_calls"):
                 sent.append(_as_sent(message))
             continue
@@ -164,7 +165,7 @@ def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
             before["content"] += f"\n\n{text}"
             continue
         if before["role"] == "tool" and (meta.kind != "hint" or meta.leads):
-            sent.append({"role": "assistant", "content": answer or HAS_RESULTS})
+            sent.append({"role": "assistant", "content": turn_answer or HAS_RESULTS})
         sent.append({"role": "user", "content": text})
     return sent
 
@@ -211,7 +212,7 @@ def text_of(answer: Json) -> str:
 
 
 def rounds_in(messages: Sequence[Json]) -> Iterator[list[tuple[Call, str]]]:
-    """Yield the calls of each answer that have a result, with that result."""
+    """For each assistant message, yield its calls that have a result, each with that result."""
     calls: dict[str, Call] = {}
     for are_results, group in groupby(messages, lambda one: one["role"] == "tool"):
         if are_results:

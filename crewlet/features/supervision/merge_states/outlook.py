@@ -1,7 +1,7 @@
 """Tells whether work merges by itself, will ask a person, or is held, and why. No I/O.
 
-It also answers for an item that has no work yet. It cannot foresee what the agent will do: a
-finding in its change, or a claim of `review`, makes the node ask too.
+It also answers for an item that has no work yet. It cannot foresee what the agent will do: the
+node also asks if the check finds a risk in the change, or if the agent wants a review.
 """
 
 from collections.abc import Sequence
@@ -28,11 +28,12 @@ def outlook(landing: Landing, consent: Consent, merge: str) -> MergeState:
         return MergeState("merges", "approved", f"{sentences.said_yes(landing)}.")
     if consent.lineage.waits_for_plan:
         return MergeState("held", "waits for its plan", "It waits for a yes to its plan.")
+    # "no" is a person's refusal, and "brake" is an agent's `hold` on an item.
     if holds := [one for one in consent.objections if one.effect in ("no", "brake")]:
         if landing.has_reworked(holds[-1]):
             cause = f"{holds[-1].by} sent back an earlier version"
             return MergeState("held", cause, f"{cause}, so a person decides on the new one.")
-        return MergeState("held", _last_of(holds), sentences.who_objects(holds))
+        return MergeState("held", _describe_last(holds), sentences.who_objects(holds))
     for blocker in (one for one in consent.lineage.blockers if one.needs_person):
         detail = f"{blocker.of} waits for {blocker.key}, which needs a person."
         return MergeState("held", f"waits for {blocker.key}", detail)
@@ -46,26 +47,28 @@ def outlook(landing: Landing, consent: Consent, merge: str) -> MergeState:
     return MergeState("merges", "no objection", sentences.UNTOUCHED)
 
 
-def _last_of(objections: Sequence[Act]) -> str:
+def _describe_last(objections: Sequence[Act]) -> str:
     """Say who has made the last objection and where, or return '' if there is none."""
     if not objections:
         return ""
     last = objections[-1]
     if last.field == UNDO:
         return f"{last.by} undid the work {last.where}"
-    done = {"no": "refused it", "brake": "held it", "off": "ended automerge"}
-    did = {"": "wrote", "comment": "wrote", "state": "moved the card"}.get(
-        last.field, "made a change"
-    )
-    wrote = "named it in a message" if last.operation == MENTION else f"{did} {last.where}"
-    return f"{last.by} {done.get(last.effect, wrote)}"
+    verb_by_effect = {"no": "refused it", "brake": "held it", "off": "ended automerge"}
+    if last.effect in verb_by_effect:
+        return f"{last.by} {verb_by_effect[last.effect]}"
+    if last.operation == MENTION:
+        return f"{last.by} named it in a message"
+    # `field` is the field of the item that the act has changed, or '' if it has changed none.
+    verb_by_field = {"": "wrote", "comment": "wrote", "state": "moved the card"}
+    return f"{last.by} {verb_by_field.get(last.field, 'made a change')} {last.where}"
 
 
 def _why_it_asks(landing: Landing, consent: Consent, merge: str) -> dict[str, str]:
     """Map each cause, the weightiest first, to its sentence, or to '' if it does not apply."""
     is_checked = landing.check is not None and landing.check.verdict == "passed"
     return {
-        _last_of(consent.objections): sentences.who_objects(consent.objections),
+        _describe_last(consent.objections): sentences.who_objects(consent.objections),
         "see the item": consent.lineage.why_needs_person
         if consent.lineage.blockers
         else consent.why_needs_person,

@@ -2,6 +2,9 @@
 
 The numbers of a case are the lines of tests/contract.md that it checks. A message's headroom is the
 number of deliveries that it has left: 24 on its first delivery.
+
+`flows(reader)` sends one message, by default named "control", and waits until the reader has it.
+That shows that the reader works, so a message that it lacks was really not delivered.
 """
 
 import asyncio

@@ -54,10 +54,10 @@ class Faults:
     async def leader_change(self, node: str, lasts_s: float) -> None:
         """The node connects to a deposed leader, which answers reads from its own copy."""
         world = self._world
-        forks = self._audit.truth.fork  # it changes if the broker is restored meanwhile
+        fork_before = self._audit.truth.fork  # a restore of the broker changes `fork`
         old = world.copy_of_log()
         await self._sleep(lasts_s * self._random.choice((0, 0.25)))
-        if node in world.old_logs or forks != self._audit.truth.fork:
+        if node in world.old_logs or fork_before != self._audit.truth.fork:
             return
         world.old_logs[node] = old
         if old.last != world.log.last:
@@ -127,7 +127,7 @@ class Faults:
         await self._restart(machine, lasts_s)
 
     async def away(self, node: str, lasts_s: float) -> None:
-        """The node is off or cut off, and evicted meanwhile, so the trim may pass it."""
+        """The node is off or cut off, and evicted, so records that it lacks may be trimmed."""
         self._callers.evict(node, True)
         if self._random.random() < 0.5:
             await self.cut(node, lasts_s)
@@ -176,23 +176,31 @@ class Faults:
         await self.reanchor()
 
     async def reanchor(self) -> None:
-        """Have a node that cannot follow the restored log declare its copy the log's history."""
+        """Have a node that cannot follow the restored log declare its copy the log's history.
+
+        That begins a new generation of the log; they count from 1. Nothing is done if a node has
+        already reached such a new generation.
+        """
         healths = [(one, one.health()) for one in self._machines.values() if one.incarnation.alive]
         stuck = [
             one for one, health in healths if health and (health.wrong_stream or health.below_floor)
         ]
-        generation = self._audit.truth.head.copy.offset[0]
+        generation = self._generation()
         is_reanchored = any(
             health and health.position.generation == generation > 1 for _, health in healths
         )
         if stuck and not is_reanchored:
             machine = self._random.choice(stuck)
             self._world.runtime.spawn(machine.reanchor(), machine.incarnation)
-            late = self._audit.truth.last_record
+            old_record = self._audit.truth.last_record
             await self._sleep(REANCHOR_S)
-            if late is not None and decoded(late.body).gen < self._audit.truth.head.copy.offset[0]:
+            if old_record is not None and decoded(old_record.body).gen < self._generation():
                 with suppress(LogError):  # a request from before the re-anchor arrives after it
-                    await machine.logs.append(STREAM, late.subject, late.body)
+                    await machine.logs.append(STREAM, old_record.subject, old_record.body)
+
+    def _generation(self) -> int:
+        """Return the log's current generation. An offset is a generation and a sequence number."""
+        return self._audit.truth.head.copy.offset[0]
 
     def kill(self, machine: Machine) -> None:
         if machine.incarnation.alive:
@@ -217,7 +225,7 @@ class Faults:
             del active[key]
 
     def _reconnect(self, node: str) -> None:
-        """After a fault, either break the node's followers, or let them deliver late."""
+        """After a fault, either break the node's feeds, or let them deliver late."""
         if self._random.random() < 0.5:
             self._world.interrupt_feeds(node)
         self._world.wake_feeds()

@@ -50,7 +50,7 @@ class ConsentService(Consents):
     async def before_asking(self, turn_id: str, channel_id: str) -> None:
         await self.recorder.before_asking(turn_id, channel_id)
 
-    # -- objections and refusals--------------------------------------------------------
+    # -- objections and refusals -------------------------------------------------------
 
     async def touch_turn(self, turn_id: str, operation: str, by: str, event_id: str = "") -> None:
         running = self.recorder.running.get(turn_id)
@@ -74,11 +74,16 @@ class ConsentService(Consents):
     async def touch_named(self, text: str, by: str, event_id: str, own: str = "") -> None:
         company = self._host.company()
         keys = mentions.keys_of(text, company) if company.has_merges else {}
+        # `is_no` says that the text refuses that item. The conversation `own` gets the act anyway,
+        # so its item is skipped unless it is refused.
         others = {key: is_no for key, is_no in keys.items() if is_no or f"{TRACKER}:{key}" != own}
         await mentions.record_on_named(self._host, others, self._objection("", by, event_id))
 
     def _objection(self, operation: str, by: str, event_id: str = "") -> Act:
-        """Return the act for a possible objection that a person has just made."""
+        """Return the act for a possible objection that a person has just made.
+
+        The effect "words" stands for any act that is not known to be harmless.
+        """
         name = person_named(self._host.company(), by)
         now = self._host.clock.now()
         return Act(effect="words", by=name, at=now, operation=operation, event_id=event_id)

@@ -38,6 +38,9 @@ _GITEA_BLOCK: Final = re.compile(r"(?m)^[ \t]*+(?::[ \t]|\\\[(?!.*\\\]))")
 _SHIFTS_CODE: Final = re.compile(r"`|(?:://|www\.)[^\s\0]{0,999}+\S")
 """A stray backtick or a bare URL, after which a forge may pair the backticks differently."""
 
+_LONGEST_BACKTICK_RUN: Final = "`" * 80
+"""GitHub takes no longer run as a delimiter, and code with this run in it may need one."""
+
 
 def before_markup(text: str) -> str:
     """Return the text up to its first markup, followed by LEFT_OUT if anything was cut off.
@@ -75,10 +78,11 @@ def may_hide(paragraph: str, spans: Sequence[Token], *, may_be_gitea: bool) -> b
     code = "".join(span.content for span in spans if span.type == "code_inline")
     if not _INLINE_MARKUP.search(paragraph) or not re.search(r"[<\[\]]", code):
         return False
-    before_code = prose[: prose.rfind("\0") + 1]
+    before_code = prose[: prose.rfind("\0") + 1]  # `_as_prose` has turned inline code into NUL
+    # Gitea reads `$...$` as a formula, which may swallow the backtick that opens the code.
     if may_be_gitea and "$" in before_code and paragraph.count("$") > 1:
         return True
-    return bool(_SHIFTS_CODE.search(before_code)) or "`" * 80 in code
+    return bool(_SHIFTS_CODE.search(before_code)) or _LONGEST_BACKTICK_RUN in code
 
 
 def _as_prose(span: Token) -> str:
