@@ -2,6 +2,9 @@
 
 Each direction keeps its order. A lost request has no effect; after a lost reply the outcome is
 unknown. When a process is paused or killed, its last writes may not have been sent yet.
+
+A message is a function that runs at the other end after the latency: `send` runs one at the broker,
+and `back` runs one in the process. `ask` combines them into a request with a reply.
 """
 
 import asyncio
@@ -28,7 +31,7 @@ PARKED_WRITES_SHARE: Final = 0.1
 class NodeLink:
     """The link of one node to the broker, shared by all its processes.
 
-    - `up`, `down`: False while the direction to or from the broker is cut.
+    - `up` (to the broker), `down` (from it): each is False while its direction is cut.
     - `slow`: multiplies the latency.
     - `mute`: the broker has no leader.
     - `old`: the link ends at the old leader, which still answers reads.
@@ -66,24 +69,24 @@ def _ignore() -> None:
 class PendingCall:
     """A request that waits for its reply. `until` is its deadline in world time."""
 
-    __slots__ = ("_deadline", "_late", "_process", "answer", "until")
+    __slots__ = ("_deadline", "_process", "_timeout_error", "answer", "until")
 
     def __init__(
         self,
         process: Process,
         answer: asyncio.Future[Any],
         deadline: float,
-        late: Callable[[], BaseException],
+        timeout_error: Callable[[], BaseException],
     ) -> None:
         self.answer = answer
         self.until = process.world_time(deadline)
         self._process = process
         self._deadline = deadline
-        self._late = late
+        self._timeout_error = timeout_error
 
-    def run_out(self) -> None:
+    def start_timeout(self) -> None:
         """Start the timeout, because the reply may not come in time."""
-        self._process.call_at(self._deadline, _fail, self.answer, self._late)
+        self._process.call_at(self._deadline, _fail, self.answer, self._timeout_error)
 
 
 class Arrival(Call):
@@ -107,7 +110,7 @@ class SimulatedConnection:
         self._up_at = 0.0
         self._down_at = 0.0
         self._watch_at = 0.0
-        self._going: deque[Call] = deque()  # requests on their way to the broker
+        self._in_transit: deque[Call] = deque()  # requests on their way to the broker
         self._held: list[Callable[[], object]] = []
 
     # -- the process's end ----------------------------------------------------------------
@@ -115,21 +118,24 @@ class SimulatedConnection:
     async def ask[T](
         self,
         serve: Callable[[], Coroutine[Any, Any, T]],
-        late: Callable[[], BaseException],
+        timeout_error: Callable[[], BaseException],
         timeout_s: float = REQUEST_TIMEOUT_S,
         *,
         read: bool = False,
         lost: Callable[[], object] | None = None,
     ) -> T:
-        """Run `serve` at the broker's end and return its result; raises `late()` after `timeout_s`.
+        """Run `serve` at the broker's end and return its result.
 
+        Raises `timeout_error()` after `timeout_s`.
         An old leader also answers a `read`. `lost` is called if the request is lost or held back.
         """
         process = self.process
         answer: asyncio.Future[T] = process.create_future()
         # Few requests time out, so the timer is started only when a reply may be late.
-        waiting = PendingCall(process, answer, process.time() + timeout_s, late)
-        on_lost = waiting.run_out if lost is None else partial(_both, waiting.run_out, lost)
+        waiting = PendingCall(process, answer, process.time() + timeout_s, timeout_error)
+        on_lost = (
+            waiting.start_timeout if lost is None else partial(_both, waiting.start_timeout, lost)
+        )
         self.send(partial(self._serve, serve, waiting, read), read=read, lost=on_lost)
         return await answer
 
@@ -150,13 +156,13 @@ class SimulatedConnection:
         at = max(self._up_at, self.world.now + self.line.latency())
         self._up_at = at
         call = Call(at, self._arrive, (act, read, lost), self.world)
-        self._going.append(call)
+        self._in_transit.append(call)
         self.world.due(at, self.world, call)
 
     # -- the broker's end -----------------------------------------------------------------
 
     def _arrive(self, act: Callable[[], object], read: bool, lost: Callable[[], object]) -> None:
-        self._going.popleft()
+        self._in_transit.popleft()
         line = self.line
         if self.open and line.reaches(read):
             act()
@@ -176,11 +182,12 @@ class SimulatedConnection:
             self._answer(waiting, _resolve, value, read)
 
     def _answer(
-        self, waiting: PendingCall, how: Callable[..., object], what: object, read: bool
+        self, waiting: PendingCall, settle: Callable[..., object], result: object, read: bool
     ) -> None:
-        at = self.back(how, waiting.answer, what, lost=waiting.run_out, read=read)
+        """Send the reply. Start the request's timeout if the reply is lost or comes too late."""
+        at = self.back(settle, waiting.answer, result, lost=waiting.start_timeout, read=read)
         if at > waiting.until:
-            waiting.run_out()
+            waiting.start_timeout()
 
     def back(
         self,
@@ -192,34 +199,34 @@ class SimulatedConnection:
         """Call back into the process, or call `lost`. Returns the time of arrival."""
         at = max(self._down_at, self.world.now + self.line.latency())
         self._down_at = at
-        self._land(at, Arrival(0.0, callback, args, self.process), lost, read=read)
+        self._schedule_arrival(at, Arrival(0.0, callback, args, self.process), lost, read=read)
         return at
 
     def push(self, callback: Callable[..., object], *args: Any, late_s: float = 0.0) -> None:
         """Like `back`, for watch updates, which have their own order."""
         at = max(self._watch_at, self.world.now + self.line.latency() + late_s)
         self._watch_at = at
-        self._land(at, Arrival(0.0, callback, args, self.process))
+        self._schedule_arrival(at, Arrival(0.0, callback, args, self.process))
 
-    def _land(
+    def _schedule_arrival(
         self,
         at: float,
-        landing: Arrival,
+        arrival: Arrival,
         lost: Callable[[], object] | None = None,
         *,
         read: bool = False,
     ) -> None:
-        landing.lost = lost
-        landing.read = read
-        self.world.due(at, self, landing)
+        arrival.lost = lost
+        arrival.read = read
+        self.world.due(at, self, arrival)
 
-    def take(self, landing: Call) -> None:
-        """Deliver a message that has reached the process's end."""
-        assert isinstance(landing, Arrival)
+    def take(self, arrival: Call) -> None:
+        """Deliver a message that has reached the process's end. The world calls this when due."""
+        assert isinstance(arrival, Arrival)
         process = self.process
-        lost = landing.lost
-        if self.open and process.alive and self.line.brings(landing.read):
-            process.came_in(landing)
+        lost = arrival.lost
+        if self.open and process.alive and self.line.brings(arrival.read):
+            process.came_in(arrival)
             if lost is not None and process.stopped:
                 lost()  # at the resume, the seed decides between the reply and the timeout
         elif lost is not None:
@@ -231,14 +238,14 @@ class SimulatedConnection:
         """Take back up to `most` of the last writes of a process that pauses or dies. They are sent
         when it resumes. Returns their number."""
         held: list[Callable[[], object]] = []
-        while self._going and len(held) < most:
-            call = self._going.pop()
+        while self._in_transit and len(held) < most:
+            call = self._in_transit.pop()
             act, _read, lost = call._args
             held.append(act)
             lost()
             call.cancel()
         self._held.extend(reversed(held))
-        self._up_at = self._going[-1]._when if self._going else 0.0
+        self._up_at = self._in_transit[-1]._when if self._in_transit else 0.0
         return len(held)
 
     def let_go(self) -> None:
@@ -278,6 +285,6 @@ def _fail_with(answer: asyncio.Future[Any], error: BaseException) -> None:
         answer.set_exception(error)
 
 
-def _fail(answer: asyncio.Future[Any], late: Callable[[], BaseException]) -> None:
+def _fail(answer: asyncio.Future[Any], timeout_error: Callable[[], BaseException]) -> None:
     if not answer.done():
-        answer.set_exception(late())
+        answer.set_exception(timeout_error())

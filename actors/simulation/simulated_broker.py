@@ -9,7 +9,7 @@ from actors.delivery import Delivery, Done, FreeRequeue, Mailbox, Requeue, Retry
 from actors.ports import PUBLISH_S, Attachment, Broker, MailboxState, Receipt
 from actors.simulation.history import FREE
 from actors.simulation.host import Host
-from actors.simulation.simulated_log import SimulatedLog, late
+from actors.simulation.simulated_log import SimulatedLog, timeout_error
 from actors.simulation.storage import Storage
 
 
@@ -70,19 +70,19 @@ class SimulatedBroker:
     # -- requests -------------------------------------------------------------------------
 
     async def ensure(self, mailbox: Mailbox) -> bool:
-        return await self._connection.ask(partial(self._client.ensure, mailbox), late)
+        return await self._connection.ask(partial(self._client.ensure, mailbox), timeout_error)
 
     async def list(self, pattern: str) -> Sequence[MailboxState]:
-        return await self._connection.ask(partial(self._client.list, pattern), late)
+        return await self._connection.ask(partial(self._client.list, pattern), timeout_error)
 
     async def delete(self, mailbox: Mailbox) -> bool:
-        return await self._connection.ask(partial(self._client.delete, mailbox), late)
+        return await self._connection.ask(partial(self._client.delete, mailbox), timeout_error)
 
     async def publish(
         self, topic: str, body: bytes, *, message_id: str, within_s: float = PUBLISH_S
     ) -> Receipt:
         serve = partial(self._client.publish, topic, body, message_id=message_id)
-        return await self._connection.ask(serve, late, within_s)
+        return await self._connection.ask(serve, timeout_error, within_s)
 
     # -- attachments ----------------------------------------------------------------------
 

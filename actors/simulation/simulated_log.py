@@ -21,7 +21,7 @@ HEARTBEAT_S: Final = 1.0
 """A lost announcement is noticed after this long, and the client asks for what it missed."""
 
 
-def late() -> Unavailable:
+def timeout_error() -> Unavailable:
     """The error of a request that got no answer."""
     return Unavailable("the broker did not answer in time")
 
@@ -48,21 +48,23 @@ class SimulatedLog:
         self._storage = storage
         self._latest: dict[str, int] = {}
         self._existing: set[Mailbox] = set()
-        self._behind = False
+        self._has_missed = False
         storage.listeners[host.name] = self._announce
-        # A client that starts knows which topics have messages, but only a bound of the positions.
+        # A real client that starts learns which topics have messages, but not their positions. It
+        # assumes the log's last position for each.
         self._send(dict.fromkeys(storage.latest, storage.last_position))
 
     # -- announcements --------------------------------------------------------------------
 
     def _announce(self, topic: str, position: int) -> None:
         """At the broker's end: tell the process of a stored message, perhaps late."""
-        if self._behind or not self._connection.open:
+        if self._has_missed or not self._connection.open:
             return
         if late_s := self._host.watch.late_s:
             delay_s = late_s * self._connection.line.random.random()
             self._connection.world.call_later(delay_s, self._send, {topic: position})
         elif position % 2 and (stored := self._storage.newest) is not None:
+            # Every second message counts as published by this process.
             self._connection.back(self._on_own, topic, *stored, lost=self._missed)
         else:
             self._send({topic: position})
@@ -76,14 +78,14 @@ class SimulatedLog:
 
     def _missed(self) -> None:
         """An announcement was lost. Send no more until `catch_up`, after the next heartbeat."""
-        if not self._behind and self._connection.open:
-            self._behind = True
+        if not self._has_missed and self._connection.open:
+            self._has_missed = True
             self._connection.world.call_later(HEARTBEAT_S, self.catch_up)
 
     def catch_up(self) -> None:
         """At the broker's end: announce what the process has missed."""
-        if self._behind:
-            self._behind = False
+        if self._has_missed:
+            self._has_missed = False
             self._connection.back(self._on_caught_up, dict(self._storage.latest), lost=self._missed)
 
     def _on_caught_up(self, positions: Mapping[str, int]) -> None:
@@ -112,7 +114,9 @@ class SimulatedLog:
     async def exists(self, mailbox: Mailbox) -> bool:
         """Asks once: the simulation deletes no mailbox that a seat has attached."""
         if mailbox not in self._existing:
-            if not await self._connection.ask(partial(self._storage.log.exists, mailbox), late):
+            if not await self._connection.ask(
+                partial(self._storage.log.exists, mailbox), timeout_error
+            ):
                 return False
             self._existing.add(mailbox)
         return True
@@ -121,7 +125,7 @@ class SimulatedLog:
         opening = not self.is_open(mailbox)
         if opening:
             await self.failpoint("before_reclaim")
-        state = await self._connection.ask(partial(self._storage.state, mailbox), late)
+        state = await self._connection.ask(partial(self._storage.state, mailbox), timeout_error)
         if opening and (seat := self._storage.seat_of(mailbox)):
             self._note("reclaim", seat=seat, pos=state.messages)
         return state
@@ -130,21 +134,23 @@ class SimulatedLog:
         self, mailbox: Mailbox, after: int, most: int, *, leader: bool, wait_s: float
     ) -> Sequence[StoredMessage]:
         read = partial(self._storage.read, mailbox, after, most, leader)
-        return await self._connection.ask(read, late, wait_s, read=True)
+        return await self._connection.ask(read, timeout_error, wait_s, read=True)
 
     async def remove(self, mailbox: Mailbox, removal: Removal) -> None:
         line = self._connection.line
         if line.ack_delay_s:
             await asyncio.sleep(line.random.random() * line.ack_delay_s)
         remove = partial(self._storage.remove, mailbox, removal, self._host.name, self._inc)
-        await self._connection.ask(remove, late)
+        await self._connection.ask(remove, timeout_error)
 
     async def claim(self, mailbox: Mailbox, epoch: int) -> None:
         if isinstance(log := self._storage.log, FencedAttempts):
-            await self._connection.ask(partial(log.claim, mailbox, epoch), late)
+            await self._connection.ask(partial(log.claim, mailbox, epoch), timeout_error)
 
     async def load_attempts(self, mailbox: Mailbox) -> Sequence[Attempts]:
-        record = await self._connection.ask(partial(self._storage.log.load_attempts, mailbox), late)
+        record = await self._connection.ask(
+            partial(self._storage.log.load_attempts, mailbox), timeout_error
+        )
         await self.failpoint("after_reclaim")
         seat = self._storage.seat_of(mailbox)
         for one in record if seat else ():
@@ -157,7 +163,7 @@ class SimulatedLog:
     async def save_attempts(self, mailbox: Mailbox, record: Sequence[Attempts]) -> None:
         save = partial(self._store_attempts, mailbox, record, self._connection.world.now)
         await self._connection.ask(
-            save, late, SAVE_TIMEOUT_S, lost=partial(self._attempts_lost, mailbox)
+            save, timeout_error, SAVE_TIMEOUT_S, lost=partial(self._attempts_lost, mailbox)
         )
 
     def send_attempts(self, mailbox: Mailbox, record: Sequence[Attempts]) -> None:
@@ -196,7 +202,7 @@ class SimulatedLog:
             self._add("dlq", delivery.mailbox, msg=delivery.message_id, seq=delivery.position,
                       dc=delivery.count or 0)  # fmt: skip
 
-        await self._connection.ask(store, late)
+        await self._connection.ask(store, timeout_error)
         await self.failpoint("after_dlq")
 
     # -- helpers --------------------------------------------------------------------------

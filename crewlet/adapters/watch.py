@@ -32,7 +32,7 @@ from crewlet.agents.models.answers.finish import (
     is_known_as_bad,
     reason_in,
 )
-from crewlet.agents.models.answers.streams import EventReader, Listener, mended, object_in
+from crewlet.agents.models.answers.streams import EventReader, Listener, object_in, with_final_texts
 from crewlet.agents.models.ending import ReceivedAnswer
 from crewlet.agents.models.openai import responses, wire
 from crewlet.agents.models.reply import Failed, Json, ModelError
@@ -256,7 +256,7 @@ class _Answer:
         self._is_judged = True
         if not self._assembly.is_complete:
             raise NoAnswer("broken", STREAM_ENDED, self._arrival.cut("broken"))
-        self._judge(mended(self._assembly.whole()))
+        self._judge(with_final_texts(self._assembly.whole()))
 
     def _judge(self, answer: Json) -> None:
         """Raise if the whole `answer` is broken, and otherwise report it to the watch."""

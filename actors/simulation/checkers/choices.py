@@ -55,7 +55,7 @@ class _Inbox(Struct):
 
 
 class Choices(Checker):
-    """Checks each choice. Only one conversation is right; a wrong one fails by its cause."""
+    """Compares each choice with the conversation that is due, and reports the rule it breaks."""
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
@@ -76,7 +76,7 @@ class Choices(Checker):
 
     def on_chosen(self, record: Record) -> None:
         inbox = self._inbox(record)
-        if record.pos == 0:
+        if record.pos == 0:  # a turn has a record for each message; check only its first
             self._check_choice(inbox, inbox.waiting[record.seq])
         inbox.running[record.seq] = inbox.waiting.pop(record.seq)
 
@@ -94,10 +94,12 @@ class Choices(Checker):
             self.fail("L5", f"{chosen.key} passes {due.key}, which was fetched earlier")
 
     def on_rested(self, record: Record) -> None:
+        """The consumer has started all that it will, so no conversation may still be due."""
         if (due := self._inbox(record).due(self.rules.at_once)) is not None:
             self.fail("L5", f"{due.key} waits although it has a free slot")
 
     def on_returned(self, record: Record) -> None:
+        """A message is settled. The code FREE means that its delivery is not counted."""
         inbox = self._inbox(record)
         only_waited = inbox.waiting.pop(record.seq, None) is not None
         inbox.running.pop(record.seq, None)

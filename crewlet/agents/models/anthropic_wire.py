@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from crewlet.agents.models.answers.finish import deciding
-from crewlet.agents.models.answers.streams import Listener, extend, mended
+from crewlet.agents.models.answers.streams import Listener, extend, with_final_texts
 from crewlet.agents.models.openai.wire import (
     IMAGES,
     Choice,
@@ -190,7 +190,7 @@ class _MessageAssembler:
                 self._listener.arguments(block, block.get("name", ""), piece)
 
     def whole(self) -> Json:
-        blocks: list[Json] = mended(list(self._blocks.values()))
+        blocks: list[Json] = with_final_texts(list(self._blocks.values()))
         for block in blocks:
             if text := block.pop("partial_json", ""):
                 block["input"] = text

@@ -16,7 +16,7 @@ import msgspec
 from msgspec import structs
 
 from crewlet.agents.models.answers.finish import STREAM_ENDED, apply_declared
-from crewlet.agents.models.answers.streams import Listener, StreamAssembler, mended
+from crewlet.agents.models.answers.streams import Listener, StreamAssembler, with_final_texts
 from crewlet.agents.models.connections import Connections, too_large
 from crewlet.agents.models.ending import ReceivedAnswer, was_sent
 from crewlet.agents.models.errors import FIX_KEY, FIX_WORKSPACE, naming_the_tool
@@ -250,7 +250,7 @@ class BaseClient(ABC):
             return error
         if assembly.is_complete and error.kind == "outage":  # only the stream's end is missing
             return self._read(assembly.whole(), settings)
-        written = len(msgspec.json.encode(mended(assembly.whole()))) // BYTES_PER_TOKEN
+        written = len(msgspec.json.encode(with_final_texts(assembly.whole()))) // BYTES_PER_TOKEN
         return structs.replace(error, timed_out=True, usage=Usage(output_tokens=written))
 
     def _listener(self, audience: Audience | None, tools: Sequence[Json]) -> Listener:
@@ -262,7 +262,7 @@ class BaseClient(ABC):
 
     def _read(self, body: Json, settings: Mapping[str, str]) -> Completion | ModelError:
         try:
-            body = mended(body)
+            body = with_final_texts(body)
             apply_declared(body, self._endpoint.whole_reasons)
             if len(msgspec.json.encode(body)) > MAX_ANSWER_BYTES:
                 return too_large(MAX_ANSWER_BYTES)

@@ -98,11 +98,12 @@ class ProgramMonitor:
             stderr,
             run.progressed,
             self._use_tool,
-            self._note_paths,
+            self._note_missing_paths,
         )
         self.refusals = refusals_of(turn)
 
-    def _note_paths(self, result: str) -> None:
+    def _note_missing_paths(self, result: str) -> None:
+        """In a sandbox without a network, note the paths that a tool's result says are missing."""
         if self.start.offline:
             note_missing_paths(job_of(self._turn), self.refusals, result)
 
@@ -155,7 +156,7 @@ class ProgramMonitor:
             stack.push_async_callback(mcp.calls.stop)
             gateway.routes["notes"] = self._serve_notes
             if workspace and ("CREWLET_GIT_TOKEN" in workspace.env or spec.pushes is not None):
-                self.git_variables = serve_git(gateway, turn, spec, self._pushed)
+                self.git_variables = serve_git(gateway, turn, spec, self._record_push)
             if self.start.offline:
                 gateway.proxy = Tunnels(Hosts(spec.hosts), self.refusals)
             stack.push_async_callback(McpSocket(folder.door, lambda: self).close)
@@ -184,12 +185,16 @@ class ProgramMonitor:
         return True
 
     async def _wait(self, attached: RunnerConnection, stop: asyncio.Future[None] | None) -> None:
+        """Copy the program's output until it ends. Raises Left if this node leaves the run first.
+
+        Meanwhile, stop the program if that is asked for, or if it outlasts a budget's refusal.
+        """
         run = self._run
         tasks = Tasks()
         run.progressed()
-        following = tasks.start(self._follow(attached))
-        tasks.start(self._stay(attached))
-        for cause in (lambda: stop or self._turn.stopping(), self._overstays):
+        following = tasks.start(self._copy_output(attached))
+        tasks.start(self._register_then_leave(attached))
+        for cause in (lambda: stop or self._turn.stopping(), self._exit_deadline):
             tasks.start(_stop_after(cause, attached))
         ends: list[asyncio.Future[Any]] = [following, run.leaving]
         try:
@@ -202,25 +207,25 @@ class ProgramMonitor:
         finally:
             await tasks.stop()
 
-    async def _stay(self, attached: RunnerConnection) -> None:
+    async def _register_then_leave(self, attached: RunnerConnection) -> None:
         """Record that this node monitors the run, and leave the run when the node stops."""
         await self._run.note(pid=attached.pid, awaited_until=None)
         await self._run.leave_at_stop()
 
-    async def _follow(self, attached: RunnerConnection) -> None:
-        await self._show()
+    async def _copy_output(self, attached: RunnerConnection) -> None:
+        await self._write_transcript()
         while await attached.news():
-            await self._show()
+            await self._write_transcript()
 
-    async def _show(self, *rows: Output) -> None:
+    async def _write_transcript(self, *rows: Output) -> None:
         """Write the program's output so far into the transcript, and then these rows."""
         try:
             await self.output.catch_up(*rows)
         except Fenced, StoreUnavailable:
             await self._run.hand_over(NO_LOG)
 
-    async def _overstays(self) -> None:
-        """Return once the program has had EXIT_S to exit after the meter's refusal."""
+    async def _exit_deadline(self) -> None:
+        """Return once the program has had EXIT_S to exit after a budget has refused its request."""
         await asyncio.shield(self._meter.stopped)
         await asyncio.sleep(EXIT_S)
 
@@ -236,12 +241,12 @@ class ProgramMonitor:
         await self._run.refuse_if_stopped()
         self._run.progressed()
 
-    async def _pushed(self, results: Mapping[str, str]) -> None:
+    async def _record_push(self, results: Mapping[str, str]) -> None:
         """Show a git push and its result in the transcript, like a tool call."""
         lines = (f"{ref}: {why or 'pushed'}" for ref, why in results.items())
         arguments = json.dumps({"refs": list(results)})
         rows = call_rows("push", arguments, "\n".join(lines), failed=any(results.values()))
-        await self._show(*rows)
+        await self._write_transcript(*rows)
 
     async def _serve_notes(self, exchange: Exchange) -> None:
         """Answer the program's hook, which runs after each of its own tools."""
@@ -271,7 +276,7 @@ class ProgramMonitor:
     async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         """Make a call of a seat's tool, record it, and add unread notes to its result."""
         self._has_served_call = True
-        await self._show()
+        await self._write_transcript()
         written = len(self._log.state.writes)
         result = await self._tools.call(name, arguments)
         if self._log.failure is not None:
@@ -280,9 +285,10 @@ class ProgramMonitor:
         if asked or self._tools.parked != self.start.parked:
             with suppress(OSError):
                 self.save(parked=self._tools.parked, asked=self.start.asked + asked)
-        if len(self._log.state.writes) == written:  # a write has rows of its own
+        # A call that changes something is in the log already. Only the others are added here.
+        if len(self._log.state.writes) == written:
             text = json.dumps(arguments, ensure_ascii=False)
-            await self._show(*call_rows(name, text, result.text, failed=result.failed))
+            await self._write_transcript(*call_rows(name, text, result.text, failed=result.failed))
         notice = "\n".join(filter(None, (result.notice, await self.take_notes())))
         return structs.replace(result, notice=notice)
 

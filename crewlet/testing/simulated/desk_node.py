@@ -44,9 +44,9 @@ from crewlet.node.tasks.service import Tasks
 from crewlet.node.timer_rows import TimerRows
 from crewlet.testing.simulated.callers import CALL_S, Job
 from crewlet.testing.simulated.company import TURN_TIMEOUT_S, services_of
-from crewlet.testing.simulated.environment import HURRIED, ack, plain
+from crewlet.testing.simulated.environment import FAST_BACKOFF, ack, decode_without_body
 from crewlet.testing.simulated.peers import PeerBroker
-from crewlet.testing.simulated.turn import Temper
+from crewlet.testing.simulated.turn import TurnSampler
 from crewlet.turns.contract.turn import Nak, Turn
 from crewlet.turns.ledger.store import Ledger
 from crewlet.turns.pending import SeatHandler
@@ -92,7 +92,7 @@ class DeskNode:
         host: Host,
         broker: PeerBroker,
         ledger: Ledger,
-        temper: Temper,
+        temper: TurnSampler,
         ids: Mapping[str, str],
         latest_s: Callable[[], float],
     ) -> None:
@@ -164,8 +164,8 @@ class DeskNode:
         options = COMPANY.batch_options
         return SeatSpec(
             handle=handle,
-            inbox=ConsumerSpec(topics.inbox_of(handle), read, run, lambda: options, HURRIED),
-            control=ConsumerSpec(topics.control_of(handle), plain, ack),
+            inbox=ConsumerSpec(topics.inbox_of(handle), read, run, lambda: options, FAST_BACKOFF),
+            control=ConsumerSpec(topics.control_of(handle), decode_without_body, ack),
             reflect=self._reflections.consumer(handle),
         )
 

@@ -32,10 +32,10 @@ from crewlet.node.tasks.cancels import CANCELS
 from crewlet.node.timer_rows import TIMERS, key_of
 from crewlet.testing.simulated.callers import Callers
 from crewlet.testing.simulated.desk_node import DESKS, DeskNode, wall_s
-from crewlet.testing.simulated.environment import MemoryEnvironment, TwinOffice
+from crewlet.testing.simulated.environment import MemoryEnvironment, MemorySession
 from crewlet.testing.simulated.peers import PeerBroker, Servers
 from crewlet.testing.simulated.store import LinkedStore
-from crewlet.testing.simulated.turn import Temper
+from crewlet.testing.simulated.turn import TurnSampler
 from crewlet.turns.ledger.store import LedgerRow, ledger_key, resumed_key
 from crewlet.turns.settling.reflect_outbox import UNSENT
 
@@ -56,7 +56,7 @@ class DeskEnvironment(MemoryEnvironment):
         self._servers: Servers = {}
         self._callers = Callers(fleet, tuple(DESKS), self._nodes)
         self._chance = Random(f"desks {fleet.plan.seed}")  # noqa: S311 - not a secret
-        self._desk_temper = Temper(fleet.plan.knobs, self._chance.getrandbits(32))
+        self._desk_temper = TurnSampler(fleet.plan.knobs, self._chance.getrandbits(32))
         self._latest = float("-inf")
         self._unanswered: set[str] = set()
         fleet.history.hear(self._on_fault, ("fault", "hold"))
@@ -68,7 +68,7 @@ class DeskEnvironment(MemoryEnvironment):
                 self.broker.ensure(box(desk))
         self.fleet.world.create_task(self._callers.run())
 
-    def join(self, host: Host) -> TwinOffice:
+    def join(self, host: Host) -> MemorySession:
         office = super().join(host)
         office.store.others = dict.fromkeys(DESKS, self._on_rows)
         office.store.unanswered = self._unanswered

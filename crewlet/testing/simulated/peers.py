@@ -9,7 +9,7 @@ from actors.delivery import Mailbox
 from actors.ports import PUBLISH_S, Receipt
 from actors.simulation.host import Host
 from actors.simulation.network import SimulatedConnection
-from actors.simulation.simulated_log import late
+from actors.simulation.simulated_log import timeout_error
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.port import Answer, DeadLetter, Waiting
 from crewlet.broker.subjects import mailbox_of
@@ -45,13 +45,13 @@ class PeerBroker:
         return receipt
 
     async def peek(self, mailbox: Mailbox, most: int) -> Sequence[Waiting]:
-        return await self._connection.ask(partial(self._client.peek, mailbox, most), late)
+        return await self._connection.ask(partial(self._client.peek, mailbox, most), timeout_error)
 
     async def dead_letters(self, limit: int) -> Sequence[DeadLetter]:
-        return await self._connection.ask(partial(self._client.dead_letters, limit), late)
+        return await self._connection.ask(partial(self._client.dead_letters, limit), timeout_error)
 
     async def dead_letter(self, id: str) -> DeadLetter | None:
-        return await self._connection.ask(partial(self._client.dead_letter, id), late)
+        return await self._connection.ask(partial(self._client.dead_letter, id), timeout_error)
 
     async def serve(self, subject: str, answer: Answer) -> None:
         """A real client subscribes again after each cut, so the subscription cannot be lost."""

@@ -25,7 +25,7 @@ from crewlet.common.user_code import is_async
 from crewlet.company import Company
 from crewlet.testing.simulated.company import NEEDS_NODES, Answer, CompanySite
 from crewlet.testing.simulated.comparison import SAME_RESULT, Reference, TaskEnd
-from crewlet.testing.simulated.environment import HURRIED
+from crewlet.testing.simulated.environment import FAST_BACKOFF
 from crewlet.testing.simulated.failures import Failures
 from crewlet.testing.simulated.invariants import Invariant, Invariants
 from crewlet.testing.simulated.quiet import quiet
@@ -146,7 +146,7 @@ class Player:
     ) -> None:
         this = played.plan
         late_s = 1.0 + this.knobs.linger_s
-        rules = Rules(backoff=HURRIED, max_batch=1, lift_s=late_s, graceful_s=late_s)
+        rules = Rules(backoff=FAST_BACKOFF, max_batch=1, lift_s=late_s, graceful_s=late_s)
 
         def site(fleet: Fleet) -> CompanySite:
             listen(fleet.history)

@@ -1,6 +1,6 @@
 """The coordination store of one simulated process: each call crosses its connection.
 
-`LinkedStore` is the process's end, which the code under test calls. `StoreOffice` is the broker's
+`LinkedStore` is the process's end, which the code under test calls. `StoreSession` is the broker's
 end. It runs each call that arrives, and writes leases and completions into the history that the
 checkers read.
 """
@@ -43,7 +43,7 @@ class _LedgerRowEvent(Struct):
     event_id: str
 
 
-class StoreOffice:
+class StoreSession:
     """The broker's end of one process's store calls. It runs them and notes them in the history.
 
     `real` is the store. `peek` reads a key and `present` a bucket, both without faults. `old`
@@ -193,7 +193,7 @@ class StoreOffice:
 class LinkedStore:
     """`crewlet.coordination.Store` of one process. `unread` counts reads that timed out."""
 
-    def __init__(self, host: Host, office: StoreOffice) -> None:
+    def __init__(self, host: Host, office: StoreSession) -> None:
         self._host = host
         self._connection = host.connection
         self._office = office

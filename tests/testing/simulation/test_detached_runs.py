@@ -19,7 +19,7 @@ from crewlet.broker.coordination.store import RUNS
 from crewlet.company import parse_company
 from crewlet.events import types
 from crewlet.testing.simulated.company import CompanySite
-from crewlet.testing.simulated.environment import HURRIED
+from crewlet.testing.simulated.environment import FAST_BACKOFF
 from crewlet.testing.simulated.failures import Failures
 from crewlet.testing.simulated.quiet import quiet
 from crewlet.turns.context import adopted_by, fence_of
@@ -133,7 +133,7 @@ def played(seed, seen, faults_s=120.0):
     slack_s = 1.0 + this.knobs.linger_s
     limits = {"max_batch": COMPANY.batch_options.cap, "lift_s": slack_s, "graceful_s": slack_s}
     with quiet():
-        rules = Rules(backoff=HURRIED, **limits)
+        rules = Rules(backoff=FAST_BACKOFF, **limits)
         return run(this, lambda fleet: RunSite(fleet, seen), rules=rules, faults_s=faults_s)
 
 

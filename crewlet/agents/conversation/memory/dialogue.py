@@ -42,7 +42,7 @@ def said_in(messages: Sequence[Message]) -> list[Message]:
     dialogue: list[Message] = []
     for one in _spoken(messages):
         before = metadata_of(dialogue[-1]) if dialogue else Metadata()
-        if is_reaction(one) and not metadata_of(one).alone:
+        if is_answer(one) and not metadata_of(one).alone:
             said_at = metadata_of(one).said_at or before.said_at
             one = with_fields(one, said_at=said_at, insiders=is_of_insiders(before))
         if dialogue and one["role"] == dialogue[-1]["role"] == "assistant":
@@ -111,7 +111,7 @@ def as_text(messages: Sequence[Message]) -> str:
     return "\n\n".join(map(user_text, as_inputs(said_in(messages))))
 
 
-def is_reaction(message: Message) -> bool:
+def is_answer(message: Message) -> bool:
     """Whether the message is the seat's or the node's response to the one before it."""
     return message["role"] != "user" or metadata_of(message).own
 

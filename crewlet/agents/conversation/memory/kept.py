@@ -1,11 +1,12 @@
 """Decides what a model keeps of all that was said in a conversation. No I/O.
 
-A long conversation does not fit into each request. Up to a bound, all of it stays. Beyond that the
-room is filled by four ranks, and a notice says that something is missing:
+A dialogue consists of inputs to the seat and of the answers to them. While it fits into a limit of
+bytes, all of it is kept. Beyond that, a notice says that something is missing, and messages are
+selected in this order:
 
-1. The latest messages and answers.
-2. The first message.
-3. The messages of insiders.
+1. The latest inputs and answers.
+2. The first input.
+3. The inputs from insiders: the company's own people and seats.
 4. The answers to those.
 """
 
@@ -16,8 +17,8 @@ from typing import Final
 from crewlet.agents.conversation.memory.dialogue import (
     bytes_of,
     cut_to,
+    is_answer,
     is_of_insiders,
-    is_reaction,
 )
 from crewlet.agents.conversation.memory.history import Metadata, metadata_of, user_message
 from crewlet.agents.conversation.rows import Message
@@ -43,13 +44,13 @@ unless a later message calls for it."""
 
 
 def fit_dialogue(
-    dialogue: Sequence[Message], room: int, since: datetime | None = None
+    dialogue: Sequence[Message], limit: int, since: datetime | None = None
 ) -> list[Message]:
-    """Return what stays of `dialogue` in `room` bytes, with a notice at the first gap.
+    """Return what is kept of `dialogue` in `limit` bytes, with a notice at the first gap.
 
-    Nothing from before `since` stays. The rest stays whole until it outgrows the room. From then on
-    only the ranked messages stay, even in later turns in which all would fit again; the notice
-    remembers that. Otherwise a stream of alerts would fill each request to the bound.
+    Messages from before `since` are dropped. The rest is kept whole until it exceeds the limit.
+    From then on messages are selected by rank, even in later turns in which all would fit again.
+    Otherwise a stream of alerts would fill each request to the limit.
     """
     metas = list(map(metadata_of, dialogue))
     recent = {
@@ -57,16 +58,17 @@ def fit_dialogue(
         for index, meta in enumerate(metas)
         if not meta.gap and not (since and meta.said_at and meta.said_at < since)
     }
-    outgrown = next((meta.room for meta in metas if meta.room), 0)
-    if sum(map(bytes_of, recent.values())) > room:
-        outgrown = max(room, 1)
-    chosen = _choose_by_rank(recent, room) if outgrown else recent
-    return _with_notice(dialogue, chosen, gap_notice(outgrown))
+    # An earlier turn's notice has the exceeded limit in its `room`. 0 means that none was exceeded.
+    exceeded_limit = next((meta.room for meta in metas if meta.room), 0)
+    if sum(map(bytes_of, recent.values())) > limit:
+        exceeded_limit = max(limit, 1)
+    chosen = _choose_by_rank(recent, limit) if exceeded_limit else recent
+    return _with_notice(dialogue, chosen, gap_notice(exceeded_limit))
 
 
-def gap_notice(room: int = 0) -> Message:
-    """Return the notice of a gap. `room` is the size that the conversation outgrew, or 0."""
-    return user_message(GAP, Metadata(kind="hint", gap=True, room=room, alone=True))
+def gap_notice(exceeded_limit: int = 0) -> Message:
+    """Return the notice of a gap. It stores the limit that the dialogue has exceeded, or 0."""
+    return user_message(GAP, Metadata(kind="hint", gap=True, room=exceeded_limit, alone=True))
 
 
 def gap_in(messages: Iterable[Message]) -> Metadata | None:
@@ -75,8 +77,8 @@ def gap_in(messages: Iterable[Message]) -> Metadata | None:
     return next((meta for meta in metas if meta.gap), None)
 
 
-class _Room:
-    """Takes messages by their index, while they fit."""
+class _Selection:
+    """The messages that were taken so far, by their index, and the bytes that are still free."""
 
     def __init__(self, dialogue: Mapping[int, Message], free: int) -> None:
         self.taken: dict[int, Message] = {}
@@ -101,87 +103,94 @@ class _Room:
         return bytes_of(self.taken[index]) if index in self.taken else 0
 
 
-def _choose_by_rank(dialogue: Mapping[int, Message], size: int) -> dict[int, Message]:
-    """Return the messages that stay in `size` bytes, by their index in `dialogue`.
+def _choose_by_rank(dialogue: Mapping[int, Message], limit: int) -> dict[int, Message]:
+    """Return the messages that are kept in `limit` bytes, by their index in `dialogue`.
 
-    The room is filled rank by rank. Each list has indexes into `dialogue`, the newest first.
-    `inputs` are messages to the seat, and `answers` are responses to them.
+    Each list below has indexes into `dialogue`, the newest first.
     """
     metas = {index: metadata_of(dialogue[index]) for index in reversed(list(dialogue))}
-    inputs = [index for index in metas if not is_reaction(dialogue[index])]
+    inputs = [index for index in metas if not is_answer(dialogue[index])]
     running = [index for index in inputs if not metas[index].is_carried_over]
+    # The oldest input without a `kind`: one that is no note, hint or summary.
     first = [index for index in inputs if not metas[index].kind][-1:]
+    # A description or a thread that the node has fetched (`background`) has the same rank.
     insiders = [
         index for index in inputs if is_of_insiders(metas[index]) or metas[index].background
     ]
-    answers = [index for index in metas if is_reaction(dialogue[index]) and metas[index].insiders]
+    answers = [index for index in metas if is_answer(dialogue[index]) and metas[index].insiders]
+    remarks = [index for index in answers if metas[index].stays]  # by the node, about an input
 
-    room = _Room(dialogue, size)
-    _take_running_turn(room, running, metas)
-    _take_latest(room, metas)
-    _take_first(room, first)
-    _take_insiders(room, first, insiders, remarks=[one for one in answers if metas[one].stays])
-    _take_answers(room, answers, inputs)
-    _lengthen_cuts(room, [*running, *first, *insiders])
-    return room.taken
+    selection = _Selection(dialogue, limit)
+    _take_running_turn(selection, running, metas)
+    _take_latest(selection, metas)
+    _take_first(selection, first)
+    _take_insiders(selection, first, insiders, remarks)
+    _take_answers(selection, answers, inputs)
+    _lengthen_cuts(selection, [*running, *first, *insiders])
+    return selection.taken
 
 
-def _take_running_turn(room: _Room, running: Sequence[int], metas: Mapping[int, Metadata]) -> None:
-    """Take the running turn's own messages, before all ranks. Only a compaction passes any.
+def _take_running_turn(
+    selection: _Selection, running: Sequence[int], metas: Mapping[int, Metadata]
+) -> None:
+    """Take the running turn's own inputs, before all ranks.
 
-    The model must still know what it is working on. An operator's notes go first. A text that is
-    too long is cut, and leaves a third of the room for the others.
+    The dialogue has such inputs only if it is shortened in the middle of a turn (a compaction). The
+    model must then still know what it is working on. An operator's notes go first. A text that is
+    too long is cut, and leaves a third of the free bytes for the others.
     """
     for index in sorted(running, key=lambda index: metas[index].kind != "note"):
-        if not metas[index].background and not room.take(index):
-            room.take(index, room.free * 2 / 3)
+        if not metas[index].background and not selection.take(index):
+            selection.take(index, selection.free * 2 / 3)
 
 
-def _take_latest(room: _Room, newest_first: Iterable[int]) -> None:
-    """Rank 1, in up to a third of the room: the next message most likely refers to these."""
-    spare = room.free * 2 / 3
+def _take_latest(selection: _Selection, newest_first: Iterable[int]) -> None:
+    """Rank 1, in up to a third of the free bytes: the next input most likely refers to these."""
+    spare = selection.free * 2 / 3
     for index in newest_first:
-        if not (room.take(index, spare=spare) or room.take(index, SHORT_BYTES, spare=spare)):
+        if not (
+            selection.take(index, spare=spare) or selection.take(index, SHORT_BYTES, spare=spare)
+        ):
             break
 
 
-def _take_first(room: _Room, first: Sequence[int]) -> None:
-    """Rank 2: the first message, which usually is the task, in up to half of the free room."""
+def _take_first(selection: _Selection, first: Sequence[int]) -> None:
+    """Rank 2: the first input, which usually is the task, in up to half of the free bytes."""
     for index in first:
-        room.take(index, room.free / 2)
+        selection.take(index, selection.free / 2)
 
 
 def _take_insiders(
-    room: _Room, first: Sequence[int], insiders: Sequence[int], remarks: Sequence[int]
+    selection: _Selection, first: Sequence[int], insiders: Sequence[int], remarks: Sequence[int]
 ) -> None:
-    """Rank 3: the messages of insiders. Each gets SHORT_BYTES before any gets more.
+    """Rank 3: the inputs from insiders. Each gets SHORT_BYTES before any gets more.
 
     That is because any of them may be a correction. `remarks` are taken with them, since a remark
-    such as "that turn did not finish" changes what its message means.
+    such as "that turn did not finish" changes what its input means.
     """
     for index in sorted([*insiders, *remarks], reverse=True):
-        room.take(index, SHORT_BYTES)
+        selection.take(index, SHORT_BYTES)
     for index in (*first, *insiders):
-        room.take(index)
+        selection.take(index)
 
 
-def _take_answers(room: _Room, answers: Sequence[int], heard: Sequence[int]) -> None:
-    """Rank 4: answers to kept messages. They come last, as the model can write them anew."""
+def _take_answers(selection: _Selection, answers: Sequence[int], inputs: Sequence[int]) -> None:
+    """Rank 4: answers to kept inputs. They come last, as the model can write them anew."""
     for index in answers:
-        if _cause_of(index, heard) in room.taken:
-            room.take(index)
+        if _input_of(index, inputs) in selection.taken:
+            selection.take(index)
 
 
-def _lengthen_cuts(room: _Room, wanted: Iterable[int]) -> None:
-    """What is left of the room goes to the messages that did not fit whole."""
+def _lengthen_cuts(selection: _Selection, wanted: Iterable[int]) -> None:
+    """Give the remaining bytes to the messages that did not fit whole."""
     for index in wanted:
-        if index in room.taken:
-            room.take(index, room.bytes_taken(index) + room.free)
+        if index in selection.taken:
+            selection.take(index, selection.bytes_taken(index) + selection.free)
 
 
-def _cause_of(index: int, heard: Sequence[int]) -> int | None:
+def _input_of(index: int, inputs: Sequence[int]) -> int | None:
     """Return the index of the input that the answer at `index` responds to, or None."""
-    return next((earlier for earlier in heard if earlier < index), None)
+    return next((earlier for earlier in inputs if earlier < index), None)
 
 
 def _with_notice(
@@ -193,18 +202,18 @@ def _with_notice(
     """
     kept: list[Message] = []
     gaps: list[int] = []
-    has_cause = False  # whether the latest input was kept
+    is_input_kept = False  # the latest input so far; a notice of a gap does not count as one
     for index, message in enumerate(dialogue):
         meta = metadata_of(message)
-        form = chosen.get(index)  # the message as it is kept, perhaps cut; None if it is left out
-        if not is_reaction(message):
-            has_cause = has_cause if meta.gap else form is not None
-        elif not has_cause or kept[-1]["role"] == message["role"] == "assistant":
-            form = None
-        if form is not message or meta.cut:
+        kept_form = chosen.get(index)  # perhaps cut; None if the message is left out
+        if not is_answer(message):
+            is_input_kept = is_input_kept if meta.gap else kept_form is not None
+        elif not is_input_kept or kept[-1]["role"] == message["role"] == "assistant":
+            kept_form = None  # servers also refuse two assistant messages in a row
+        if kept_form is not message or meta.cut:
             gaps.append(len(kept))
-        if form is not None:
-            kept.append(form)
+        if kept_form is not None:
+            kept.append(kept_form)
     if not gaps:
         return kept
     if end := _end_of_unanswered(dialogue, kept):
@@ -215,19 +224,23 @@ def _with_notice(
 
 
 def _end_of_unanswered(dialogue: Sequence[Message], kept: Sequence[Message]) -> int:
-    """Return the index in `kept` after the last insider's message that lost its answers, or 0.
+    """Return the index in `kept` after the last insider's input that lost its answers, or 0.
 
-    Such a message looks like an open task, so the notice ANSWERED goes there. A message and its
+    Such an input looks like an open task, so the notice ANSWERED goes there. An input and its
     answers are matched by `said_at`, which all messages of one turn share.
     """
-    lost = {metadata_of(one).said_at for one in dialogue if is_reaction(one)}
+    unanswered_turns = {metadata_of(one).said_at for one in dialogue if is_answer(one)}
     for index, message in enumerate(dialogue):
         # The messages before such a notice lost their answers in an earlier turn.
         if metadata_of(message).code == "were_answered":
-            lost |= {metadata_of(one).said_at for one in dialogue[:index]}
-    lost -= {None, *(metadata_of(one).said_at for one in kept if is_reaction(one))}
+            unanswered_turns |= {metadata_of(one).said_at for one in dialogue[:index]}
+    unanswered_turns -= {None, *(metadata_of(one).said_at for one in kept if is_answer(one))}
     for end in range(len(kept), 0, -1):
         meta = metadata_of(kept[end - 1])
-        if meta.said_at in lost and is_of_insiders(meta) and not (meta.kind or meta.background):
+        if (
+            meta.said_at in unanswered_turns
+            and is_of_insiders(meta)
+            and not (meta.kind or meta.background)
+        ):
             return end
     return 0

@@ -1,8 +1,8 @@
-"""Keeps a copy, which never expires, of each turn that was packed away before its end.
+"""Keeps a copy, which never expires, of each turn that was archived before its end.
 
-A log's rows are packed into segments, which expire. But an unfinished turn may wait longer than
-that: for a person, a paused seat or the replay of its dead letter. A log whose segments have all
-expired goes on from its latest copy.
+The rows of a conversation's log are packed into segments, which expire. But an unfinished turn may
+wait longer than that: for a person, a paused seat or the replay of its dead letter. If all segments
+have expired by then, the turn resumes from the log's latest copy.
 """
 
 from collections.abc import Callable, Collection
@@ -27,7 +27,10 @@ COPY_PARTS: Final = StoreTable(
 )
 
 MARGIN: Final = timedelta(hours=1)
-"""A sweep may not have seen the messages of a turn that began just before or during it."""
+"""How long after its turn began a copy is always kept.
+
+The sweep collects `open_ids` first, and so may miss a turn that began just before or during that.
+"""
 
 
 class Copies:
@@ -46,7 +49,7 @@ class Copies:
         keys = [key for key in keys if key.endswith(_ROWS)]
         values = [await self._values.read(key, span_decoder.decode) for key in keys]
         found = [one for one in values if isinstance(one, Span)]
-        self._known = sorted(found, key=_order)
+        self._known = sorted(found, key=_sort_key)
         return self._known
 
     async def follow(self, turn: Span) -> None:
@@ -59,7 +62,7 @@ class Copies:
             self._known = [*earlier, turn]
             await self._values.create(self._name(turn) + _ROWS, encoded(turn))
         for copy in earlier:
-            if _order(copy) < _order(turn) and _goes_on_in(copy, turn):
+            if _sort_key(copy) < _sort_key(turn) and _is_continued_by(copy, turn):
                 await self.erase(copy)
 
     async def rewrite(self, edit: Callable[[Span], Span]) -> None:
@@ -84,12 +87,12 @@ class Copies:
         return f"{self._key}.{turn.log_id}-{turn.last}"
 
 
-def _order(turn: Span) -> tuple[datetime, int]:
+def _sort_key(turn: Span) -> tuple[datetime, int]:
     _, began = turn.starts[-1]
     return began, turn.last
 
 
-def _goes_on_in(copy: Span, turn: Span) -> bool:
+def _is_continued_by(copy: Span, turn: Span) -> bool:
     """Whether `turn` continues the copied turn: the same rows, the same id, or all its messages."""
     if (copy.log_id, copy.first) == (turn.log_id, turn.first):
         return True
@@ -111,15 +114,17 @@ def ids_in(span: Span) -> set[str]:
 async def erase_ended_copies(store: Archive, open_ids: Collection[str], now: datetime) -> set[str]:
     """Erase the copies that neither open work nor a log's next turn needs.
 
-    Return the ids in those that stay. Raises StoreUnavailable."""
+    `open_ids` are the ids of the messages and turns that have not ended. Return the ids in the
+    copies that stay. Raises StoreUnavailable."""
     kept: set[str] = set()
+    # A stored name is the log's key, and then two more parts: the turn, and `rows`.
     for key in sorted({name.rsplit(".", 2)[0] for name in await store.names(INTERRUPTED, "")}):
         copies = Copies(store, key)
         is_in_use = bool(await store.names(OPEN_TURNS, f"{key}."))
         last = await Segments(store, key).last()
         latest = None if last is None else (last.label.log_id, last.label.last)
         for copy in await copies.read():
-            began, _ = _order(copy)
+            began, _ = _sort_key(copy)
             is_open = now < began + MARGIN or not ids_in(copy).isdisjoint(open_ids)
             if is_open or is_in_use or latest == (copy.log_id, copy.last):
                 kept |= ids_in(copy)

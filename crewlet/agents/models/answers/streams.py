@@ -33,7 +33,7 @@ class Listener:
 
 
 class GrowingText(list[str]):
-    """A text that still grows. `mended` joins it."""
+    """A text that still grows. `with_final_texts` joins it."""
 
 
 def extend(target: Json, key: str, piece: str) -> None:
@@ -43,21 +43,21 @@ def extend(target: Json, key: str, piece: str) -> None:
     known.append(piece)
 
 
-def mended(value: Any) -> Any:
-    """Return the value with all Pieces joined, and U+FFFD for each unpaired surrogate."""
+def with_final_texts(value: Any) -> Any:
+    """Return the value with each GrowingText joined, and U+FFFD for each unpaired surrogate."""
     if isinstance(value, GrowingText):
         value = "".join(value)
     if isinstance(value, str) and not value.isascii():
         return value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
     if isinstance(value, dict):
-        return {mended(key): mended(one) for key, one in value.items()}
-    return list(map(mended, value)) if isinstance(value, list) else value
+        return {with_final_texts(key): with_final_texts(one) for key, one in value.items()}
+    return list(map(with_final_texts, value)) if isinstance(value, list) else value
 
 
 def object_in(text: bytes) -> Json:
     """Return the JSON object at the start of a text, or the first of a list; else an empty one.
 
-    Half characters, invalid UTF-8, `NaN` and text after the object are tolerated.
+    Unpaired surrogates, invalid UTF-8, `NaN` and text after the object are tolerated.
     """
     if (value := decoded(text)) is None:
         lenient = json.JSONDecoder(strict=False, parse_constant=lambda _: None)

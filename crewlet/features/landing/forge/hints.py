@@ -1,7 +1,7 @@
-"""Posts on an issue or a pull request what would merge its work, after a person has commented.
+"""Tells a person who has commented on an issue or a pull request how to get its work merged.
 
-checks/machine/hint.py decides when, and has the wording. A hint that the agent's reply has already
-carried is not posted again.
+checks/machine/hint.py decides when such a hint is due, and has the wording. If the agent replies to
+the comment, the hint is appended to that reply (`for_reply`). Otherwise `post` posts it on its own.
 """
 
 from collections.abc import Sequence
@@ -42,7 +42,7 @@ class HintPoster:
         self._forge = forge
 
     async def post(self, failures: ThreadFailures) -> None:
-        """Post the hints that are due, and that no reply of the agent has carried."""
+        """Post the hints that are due, and that no reply of the agent has included."""
         for landing in await LandingStore(self._host.store).open():
             for item in landing.items if is_waiting(landing) else ():
                 with suppress(Rejected):  # the item was purged
@@ -59,9 +59,10 @@ class HintPoster:
             number = hint.post.thread  # of the issue or pull request, or 0 for the item itself
             if not number or (marker := _marker(hint, number)) in link.posted_hints:
                 continue
-            posted = start_of(await self._links.posted(self._forge.address))
-            if await awaits_reply(self._host, landing, hint, record, posted):
-                continue
+            # The tracker's position up to which the agents' comments have reached the forge.
+            posted_up_to = start_of(await self._links.posted(self._forge.address))
+            if await awaits_reply(self._host, landing, hint, record, posted_up_to):
+                continue  # the agent's reply is still to come, and may include the hint
             async with failures.isolated(number, NO_POSTS):
                 await unless_refused(self._forge.comment_once(number, hint.text, marker))
                 await self.record_posted(item.id, hint, number)

@@ -1,8 +1,12 @@
-"""How the tracker stores a plan: which items belong to it, and which of them wait for its yes.
+"""How the tracker stores a plan: which items belong to it, and which of them wait for approval.
 
-A plan is named by the id of its goal, the item for which a person has asked for it with `--plan`.
-Each item of the plan has that id as a tag, and a second tag while it waits. Each step of the plan
-is a row in the history of the items that it concerns.
+A person asks for a plan on an item, the goal, with `--plan`. The agent then files the parts of the
+work as further items, and proposes them. Work on the goal and its parts waits until a person
+accepts. A part that an agent adds or rewrites after that waits for a new approval.
+
+The plan's id is the id of its goal. Each item of the plan has that id in a tag of the kind PLAN,
+and also in one of the kind WAITS while it waits. Each step, such as PROPOSED, is a row in the
+history of the items that it concerns. The plan's state is not stored, but derived from those rows.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -18,7 +22,9 @@ PLAN: Final = "plan"
 """The field of a step's row in the history, and the kind of tag for an item of a plan."""
 WAITS: Final = "plan waits"
 TEXT: Final = "plan text"
+"""The kind of the goal's tag that has the agent's proposal."""
 
+# The names of the steps.
 ASKED: Final = "asked for"
 CHANGED: Final = "changed"
 """The item was added to the plan, or an agent has changed it. It waits."""
@@ -27,15 +33,19 @@ EDITED: Final = "edited"
 PROPOSED: Final = "proposed"
 ACCEPTED: Final = "accepted"
 SENT_BACK: Final = "sent back"
+"""A person has said no with a reason, so the agent writes the plan again."""
 REFUSED: Final = "refused"
+"""A person has said no without a reason."""
 CLEARED: Final = "cleared"
+"""A person no longer requires a plan."""
 
 NOES: Final = (SENT_BACK, REFUSED)
 ANSWERS: Final = (ACCEPTED, *NOES)
 RELEASES: Final = (ACCEPTED, CLEARED)
+"""The steps that let the waiting items begin."""
 
 MAX_WAITING: Final = 50
-"""The most parts that wait for one yes, so that one request can show them all."""
+"""The most parts that wait for one approval, so that one request can show them all."""
 
 type PlanState = Literal["drafting", "proposed", "refused", "dropped", "accepted"]
 
@@ -71,7 +81,7 @@ def waits(tables: Tables, item: Item) -> bool:
 
 
 def items_of(tables: Tables, plan: str, kind: str = PLAN) -> list[Item]:
-    """Return the plan's items, or with WAITS those that have had no yes. The oldest is first."""
+    """Return the plan's items, or with WAITS those that are not approved. The oldest is first."""
     sql = "SELECT item.* FROM tag JOIN item ON id = tag.item WHERE kind = ? AND value = ?"
     return [Item(*row) for row in tables.all(f"{sql} ORDER BY opened", (kind, plan))]
 
@@ -93,7 +103,8 @@ def steps_of(tables: Tables, plan: str, after: int = 0) -> list[Step]:
 def last_stage(tables: Tables, goal: Item) -> Step:
     """Return the last step that says who acts next: the agent, or a person.
 
-    A new assignee of a goal that waits must write its own plan, so that counts as ASKED.
+    If the goal still waits and was reassigned after that step, the new assignee must write its own
+    plan. The reassignment is then returned as a step ASKED.
     """
     names = (ASKED, PROPOSED, *ANSWERS)
     is_stage = f"field = '{PLAN}' AND new IN ({placeholders(len(names))})"
@@ -106,13 +117,15 @@ def last_stage(tables: Tables, goal: Item) -> Step:
 
 
 def state_of(tables: Tables, goal: Item | None) -> PlanState:
+    """Derive the state of the goal's plan. `goal` is None if it was purged."""
     if goal is None or goal.state == "dropped":
         return "dropped"
     if not waiting_in(tables, goal.id):
         return "accepted"
     stage = last_stage(tables, goal)
-    # After work on the goal has begun, no further turn on it may come to propose a changed list of
-    # parts. So each change counts as proposed at once.
+    # Some items wait. If the last step is ACCEPTED, they were added or rewritten after it. The goal
+    # itself no longer waits then, and may never get another turn in which the agent could propose
+    # them. So once the goal has begun, each change counts as proposed at once.
     has_begun = not (goal.open and waits(tables, goal))
     if stage.name in (PROPOSED, ACCEPTED) or (
         has_begun and steps_of(tables, goal.id, stage.position)
@@ -122,7 +135,11 @@ def state_of(tables: Tables, goal: Item | None) -> PlanState:
 
 
 def status_of(tables: Tables, item: Item) -> PlanStatus | None:
-    for plan in tags_of(tables, item, PLAN):
+    """Return the status of the item's plan, or None if it belongs to none.
+
+    A part that does not wait shows `accepted`, even while other parts wait.
+    """
+    for plan in tags_of(tables, item, PLAN):  # there is at most one
         goal = item_with(tables, plan)
         is_waiting = bool(item.open) and waits(tables, item)
         state = state_of(tables, goal) if is_waiting or plan == item.id else "accepted"

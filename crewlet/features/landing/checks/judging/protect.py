@@ -73,12 +73,12 @@ def protected(
     Scripts that `setup` or `check` run need one too. To find those, `files` has the base's text of
     each file that defines commands, such as a `Makefile`.
     """
-    recipes = files if files and spec.protect is None else {}
-    scripts = {path.lower() for path in scripts_of(f"{spec.setup}\n{spec.check}", recipes)}
+    command_files = files if files and spec.protect is None else {}
+    scripts = {path.lower() for path in scripts_of(f"{spec.setup}\n{spec.check}", command_files)}
     return [
         path
         for path, status in changes.items()
-        if path.lower() in scripts or _is_named(path, spec, is_new=status == "A")
+        if path.lower() in scripts or _is_protected_by_pattern(path, spec, is_new=status == "A")
     ]
 
 
@@ -86,13 +86,18 @@ def is_lock_file(path: str) -> bool:
     return _matches(path, LOCK_FILES)
 
 
-def _is_named(path: str, spec: WorkspaceSpec, *, is_new: bool) -> bool:
-    """Whether a pattern protects the path: one of ALWAYS, of `workspace.protect`, or a default."""
+def _is_protected_by_pattern(path: str, spec: WorkspaceSpec, *, is_new: bool) -> bool:
+    """Whether a pattern protects the path: one of ALWAYS, of `workspace.protect`, or a default.
+
+    `workspace.protect` replaces the defaults. It and PROTECT, which covers the usual names of
+    tests, guard only existing files, so that an agent may add a test.
+    """
     if _matches(path, ALWAYS):
         return True
     if spec.protect is not None:
         return not is_new and _matches(path, spec.protect)
     path = _RELEASE_NOTE.sub("", path)
+    # With `workspace.tests`, the work must also pass the tests as they were, so they may change.
     if spec.tests is None and not is_new and _matches(path, PROTECT):
         return True
     return posixpath.basename(path) != ".gitignore" and _matches(path, RUNS_TESTS + NAMES_PACKAGES)

@@ -4,10 +4,12 @@ A person's objection in any of these ancestors holds the merge. From an item the
 goals, and to wherever a turn ran that filed or changed it. From a colleague's question it goes to
 where that was asked.
 
-Each ancestor also has the moment at which an agent was given the work. What people wrote before
-that describes the work. Only what they wrote later can be an objection.
+Each ancestor also has the moment at which an agent was given the work. What people wrote until then
+is part of the agent's task. Only what they wrote later can be an objection.
 
-An `Origin` points to an ancestor. The walk begins at the branch's own items and conversations.
+An `Origin` says where a turn ran. Its `conversation` is `tracker:KEY` for an item, `event:ID` for a
+single message outside any conversation, or else the name of a conversation, such as a chat. The
+walk begins where the branch's own turns ran.
 """
 
 from collections import defaultdict
@@ -39,7 +41,8 @@ type Relation = Literal["own", "goal", "origin"]
 
 - `own`: the branch was made for this item or in this conversation.
 - `goal`: an item above the branch's own item.
-- `origin`: a turn there has filed, changed or asked for the work, or it is a goal above that.
+- `origin`: a turn there has filed, changed or asked for the work, or it is a goal above such an
+  item. The walk reaches these through the stored `Origin` of that turn.
 """
 
 _NEAREST_FIRST: Final[tuple[Relation, ...]] = ("own", "goal", "origin")
@@ -48,8 +51,8 @@ _NEAREST_FIRST: Final[tuple[Relation, ...]] = ("own", "goal", "origin")
 class AncestorItem(Struct, frozen=True):
     """An item in the lineage.
 
-    `task_end` is a position in the tracker's log. The item's changes up to there describe the work,
-    and only later ones can be objections.
+    `task_end` is a position in the tracker's log. The item's changes up to there are part of the
+    task, and only later ones can be objections.
     """
 
     item: TracedItem
@@ -66,19 +69,23 @@ class AncestorItem(Struct, frozen=True):
 
     def is_part_of_task(self, act: Act) -> bool:
         """Whether the act came before an agent had the item."""
-        if act.field:
+        is_tracker_change = bool(act.field)
+        if is_tracker_change:
             return act.position <= self.task_end
+        # Any other act, such as a mention in a chat, is no record of that log. Compare its time
+        # with that of the assignment at `task_end`.
         return any(
             act.at <= one.at for one in self.item.assignments if one.position == self.task_end
         )
 
 
 class AncestorConversation(Struct, frozen=True):
-    """A seat's conversation in the lineage, or a task that has no conversation.
+    """A seat's conversation in the lineage, or a single message outside any conversation.
 
-    Messages up to `since` describe the work, and only later ones can be objections. `messages` has
-    the id of each named task whose turn filed or asked for the work, and when it did. If such a
-    task was cancelled, a person decides.
+    Messages up to `since` are part of the task, and only later ones can be objections.
+
+    A sender who gives a message an id can cancel it later. `messages` has each such id whose turn
+    filed or asked for the work, and when it did. After a cancel, a person decides about the merge.
     """
 
     seat: str
@@ -88,7 +95,8 @@ class AncestorConversation(Struct, frozen=True):
     is_origin: bool = False
     """A turn here has filed or asked for the work.
 
-    That has made the node store who writes in this conversation, so that record must exist."""
+    From then on the node records what people write here. So if that record is missing, it was lost.
+    """
 
     @property
     def name(self) -> str:
@@ -97,19 +105,20 @@ class AncestorConversation(Struct, frozen=True):
 
 def roots_of(landing: Landing) -> list[Origin]:
     """Return the ancestors where the walk begins: the branch's own items and conversations."""
-    source = landing.last_turn
+    last_turn = landing.last_turn
     names = list(landing.worked_in or (landing.chat,))
     if landing.has_edits:
-        names.append(source.conversation)
+        names.append(last_turn.conversation)
     names += (f"{TRACKER}:{key}" for key in (*landing.keys, landing.delegated_from) if key)
     return [
         Origin(
             seat=landing.seat,
             conversation=name,
             at=landing.changed_at,
-            # A task outside any conversation has no message that counts as the order.
+            # Outside a conversation there are no earlier messages, so any act can be an objection.
             since=NEVER if event_of_log(name) else landing.ordered_at,
-            was_asked=name == source.conversation and was_asked(landing.seat, source.origin.chain),
+            was_asked=name == last_turn.conversation
+            and was_asked(landing.seat, last_turn.origin.chain),
         )
         for name in dict.fromkeys(names)
         if name
@@ -133,7 +142,7 @@ class Ancestors:
         self._host = reads.host
 
     async def walk(self, roots: Iterable[Origin]) -> tuple[str, ...]:
-        """Walk back from each root, and return the names of the roots' ancestors."""
+        """Walk back from each root, and return the roots' names in the lineage."""
         return tuple([await self._follow(root, "own", set()) for root in roots])
 
     async def _link(
@@ -171,7 +180,7 @@ class Ancestors:
         return ancestor.name
 
     async def _follow_question(self, origin: Origin, name: str, visited: set[str]) -> None:
-        """If the task `name` is a colleague's question, walk on to where that was asked."""
+        """If the message `name` is a colleague's question, walk on to where that was asked."""
         asker = await self._stored_origin(origin.conversation)
         if asker is None and origin.was_asked:
             asker = await derived_origins.asker_of(self._host, origin.conversation)
@@ -189,7 +198,7 @@ class Ancestors:
         except Rejected:
             self.gaps.append(f"{key}, which was purged")
             return ""
-        first = ancestry[0]
+        first = ancestry[0]  # the item `key` itself; its goals follow
         for item in ancestry:
             is_goal = item is not first
             ancestor = AncestorItem(
@@ -204,7 +213,9 @@ class Ancestors:
                     Edge(name_of_item(one.goal), True, one.since, one.until) for one in item.goals
                 }
                 await self._follow_filing(item, visited)
-                for write in item.writes:  # a turn on the item itself stores no origin for these
+                # Follow the turns that changed the item from elsewhere. A turn that ran on the item
+                # itself has stored no origin for its change, which is no gap.
+                for write in item.writes:
                     if origin := await self._stored_origin(write.turn):
                         await self._link(
                             ancestor.name, origin, visited, write.position, is_filing=False
@@ -212,6 +223,7 @@ class Ancestors:
         return name_of_item(first.id)
 
     async def _follow_filing(self, item: TracedItem, visited: set[str]) -> None:
+        """If an agent has filed the item, walk on to where that turn ran."""
         if item.purged_goal:
             self.gaps.append(f"the goal {item.purged_goal}, which was purged")
         if not item.filing.turn:
@@ -223,20 +235,20 @@ class Ancestors:
         else:
             self.gaps.append(f"the conversation in which {item.filing.by} has filed {item.key}")
 
-    def end_of_task(self, item: TracedItem, descendant: int = 0) -> int:
-        """Return the position in the tracker's log up to which changes describe the work.
+    def end_of_task(self, item: TracedItem, filed_below_at: int = 0) -> int:
+        """Return the position in the tracker's log up to which changes are part of the task.
 
         That is where the item was first assigned to an agent. Any assignee who is not a person
         counts, because a seat that has left the company may have been an agent. If the item never
         was, the result is 0: perhaps no agent has read its comments, so each may be an objection.
 
-        `descendant` is the position at which the work below this item was filed, or 0. If that is
-        earlier, it is returned instead.
+        `filed_below_at` is the position at which the work below this item was filed, or 0. If that
+        is earlier, it is returned instead, because that work cannot reflect later comments.
         """
         company = self._host.company()
         given = (one for one in item.assignments if one.new and not is_person(company, one.new))
         handed_over = next((one.position for one in given), 0)
-        return min(handed_over, descendant or handed_over)
+        return min(handed_over, filed_below_at or handed_over)
 
     async def _stored_origin(self, name: str) -> Origin | None:
         try:

@@ -1,7 +1,10 @@
 """The tool `workspace_finish`, with which an agent says that work without an item is finished.
 
-On an item it would set the state to `done`. In a chat or a task it calls this, and the work may
-then merge without a person.
+On a tracker item, the agent says that by setting the item's state to `done`. A chat or a task has
+no state, so there the agent calls this tool. Its branch may then merge without a person.
+
+Work that a colleague has asked for, to help with the colleague's item, does not get the tool.
+`delegating_item_key` and `helped_item` find that item.
 """
 
 from collections.abc import Mapping, Sequence
@@ -47,15 +50,18 @@ def delegating_item_key(turn: Turn) -> str:
 
 
 async def helped_item(host: Host, turn: Turn) -> WorkItem | None:
-    """Return the item behind a colleague's question, for a turn that does not carry it.
+    """Return the item behind a colleague's question, if `turn.work_item` does not name it.
 
-    That is so for work that a person has sent back, and for questions that such a turn asks. Raises
-    StoreUnavailable.
+    Suppose Lead works on ENG-1 and asks Dev for help. Dev's turn has ENG-1 as its `work_item`. If a
+    person refuses Dev's branch with a reason, Dev gets another turn, which has no `work_item`. Nor
+    have the turns of colleagues whom Dev then asks. All still work for ENG-1.
+
+    Raises StoreUnavailable.
     """
     if turn.work_item is not None or not _was_asked(turn):
         return None
     task = (await origin_of(host.store, turn)).conversation
-    # The landing is tried first, because it outlasts the question's record.
+    # Try the branch's stored record (`landing`) first. It is kept longer than that of the question.
     for landing in await LandingStore(host.store).delegated_from(task):
         if landing.delegated_from and landing.last_turn.conversation == task:
             return WorkItem(backend=TRACKER, id=landing.delegated_from)
@@ -63,6 +69,11 @@ async def helped_item(host: Host, turn: Turn) -> WorkItem | None:
 
 
 def _was_asked(turn: Turn) -> bool:
+    """Whether the turn works for a colleague.
+
+    A turn on the reply to the seat's own question has a `delegation_chain` too, but it belongs to
+    the conversation in which the seat asked.
+    """
     return bool(turn.delegation_chain) and not conversation_in(turn)
 
 
@@ -76,7 +87,7 @@ class FinishToolSource:
         spec = spec_of(turn)
         if spec is None or consent_at_start(self._host, turn).mode(spec.merge) != "auto":
             return ()
-        # `tools ls` asks with a turn that has no events.
+        # `crewlet tools ls` lists the tools with a made-up turn, which has no events and no item.
         if turn.events and (item_of(turn) or delegating_item_key(turn)):
             return ()
         company = self._host.company()
@@ -86,6 +97,8 @@ class FinishToolSource:
         )
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        """Store the agent's claim that its branch is finished, or with `undo` remove it."""
+        # A model may write a boolean as a string.
         if arguments.get("undo") not in (None, "", False, "false"):
             await record_claim(self._host, turn, NO_ITEM, None)
             return ToolResult("Noted: your branch is merged only if a person says yes.")
