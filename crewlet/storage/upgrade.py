@@ -20,7 +20,7 @@ def add_checksums(folder: Path) -> None:
     if not sqlite.HAS_CHECKSUMS:
         return
     draft = folder / f"{disk.DRAFT}checksums"
-    for path in sorted(folder.glob("*.db")):
+    for path in sorted([*folder.glob("*.db"), *folder.glob("*.search")]):
         try:
             _convert(path, draft)
         except (apsw.Error, OSError) as error:

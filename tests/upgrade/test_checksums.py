@@ -29,6 +29,8 @@ async def main(data):
     async with Node(parse_company(sys.argv[2]), turn=lambda turn: "", data=data, web=False) as node:
         new = {"verb": "work.new", "args": {"title": "Pay 100 euros"}}
         await AdminClient(data).acall("state.write", new)
+        search = {"verb": "work.ls", "args": {"text": "euros"}}
+        await AdminClient(data).acall("state.read", search)
         await node.request("dev", "Pay 100 euros", conversation="ada")
 
 asyncio.run(main(Path(sys.argv[1])))
@@ -103,12 +105,18 @@ def test_a_wrong_byte_in_what_the_last_release_stored_is_never_served(tmp_path):
     async def start():
         async with running(data, []) as one:
             item = await one.ask("state.read", verb="work.show", args={"key": "ENG-1"})
-            assert "Pay 100 euros" in str(item)
+            found = await one.ask("state.read", verb="work.ls", args={"text": "euros"})
+            assert "Pay 100 euros" in str(item) and "ENG-1" in str(found)
             assert "Pay 100 euros" in str(await one.node.history("dev", "ada"))
 
     asyncio.run(start())
-    files = [path for path in data.glob("*/*.db") if b"100 euros" in path.read_bytes()]
-    assert {path.parent.name for path in files} == {"record", "state"}
+    stored = [*data.glob("record/*"), *data.glob("state/*.*")]
+    files = [path for path in stored if b"100 euros" in path.read_bytes()]
+    kinds = {(path.parent.name, path.suffix) for path in files}
+    assert kinds >= {("record", ".db"), ("state", ".db")}
+    index = sqlite.open_reader(data / "state/tracker.search", cache_kib=100)
+    with contextlib.closing(index):
+        assert index.pragma("page_count") and index.reserve_bytes() == sqlite.CHECKSUM_BYTES
     for path in files:
         path.write_bytes(path.read_bytes().replace(b"100 euros", b"900 euros"))
         db = sqlite.open_reader(path, cache_kib=100)
