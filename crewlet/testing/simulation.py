@@ -35,7 +35,7 @@ from crewlet.testing.simulated.campaign import Campaign, Summary
 from crewlet.testing.simulated.company import Answer
 from crewlet.testing.simulated.failures import added
 from crewlet.testing.simulated.invariants import Invariant, check_invariants
-from crewlet.testing.simulated.player import Made, NeedsNodes, PlayedRun, Player
+from crewlet.testing.simulated.player import HandlerAndInvariants, NeedsNodes, PlayedRun, Player
 from crewlet.testing.simulated.workload import RESULTS, TEXTS, Signals, Workload
 
 __all__ = [
@@ -101,7 +101,7 @@ def simulate(
     *,
     seeds: Iterable[int] = range(10),
     invariants: Mapping[str, Invariant] | None = None,
-    make: Callable[[], Made] | None = None,
+    make: Callable[[], HandlerAndInvariants] | None = None,
     profile: Profile = "swarm",
     minutes: float = 5.0,
     texts: Sequence[str] = TEXTS,
@@ -201,8 +201,8 @@ def _checked_company(company: Company | Path | str) -> Company:
 def _maker(
     handler: Answer | None,
     invariants: Mapping[str, Invariant] | None,
-    make: Callable[[], Made] | None,
-) -> Callable[[], Made]:
+    make: Callable[[], HandlerAndInvariants] | None,
+) -> Callable[[], HandlerAndInvariants]:
     """Return the function that gives each run its handler and invariants."""
     if (handler is None) == (make is None) or (make is not None and invariants is not None):
         raise ValueError("pass either handler or make; with make, omit invariants")
@@ -214,7 +214,7 @@ def _maker(
     return lambda: _checked_made(make())
 
 
-def _checked_made(made: object) -> Made:
+def _checked_made(made: object) -> HandlerAndInvariants:
     """Validate a (handler, invariants) pair. Raise ValueError if it is invalid."""
     if not isinstance(made, tuple) or len(made) != 2:
         raise ValueError(f"make must return (handler, invariants), not {made!r}; use {{}} for none")

@@ -48,9 +48,10 @@ class MemoryClient:
         self._live = False
         self._attachments: dict[int, MemoryAttachment] = {}
         self._in_flight: dict[Mailbox, set[int]] = {}
-        self._incarnations: dict[Mailbox, int] = {}  # how often each mailbox was abandoned
+        self._abandon_counts: dict[Mailbox, int] = {}
         self._subscriptions: list[MemorySubscription] = []
         self._served: list[MemoryServed] = []
+        # One future for each running `ask`. `crash` resolves them, which ends those calls.
         self._requests: dict[asyncio.Future[None], None] = {}
         self._store = MemoryStore(broker.shelves, lambda: self.connected)
         self.logs = MemoryStateLogs(broker.logs, lambda: self.connected)
@@ -198,7 +199,9 @@ class MemoryClient:
         self._attachments.pop(id(attached), None)
         if not self._attached(attached.mailbox):  # unless this client has attached again
             self._in_flight.pop(attached.mailbox, None)
-            self._incarnations[attached.mailbox] = self._incarnations.get(attached.mailbox, 0) + 1
+            self._abandon_counts[attached.mailbox] = (
+                self._abandon_counts.get(attached.mailbox, 0) + 1
+            )
 
     async def reclaim(
         self, mailbox: Mailbox, keep: Container[int] = (), only: Collection[int] | None = None
@@ -291,12 +294,14 @@ class MemoryClient:
     ) -> Sequence[bytes]:
         """The first `wanted` replies, or those that arrive within `within_s` seconds."""
         await self._reach()
-        gone: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._requests[gone] = None
+        client_stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._requests[client_stopped] = None
         try:
-            answers = await self._broker.questions.ask(subject, body, wanted, within_s, gone)
+            answers = await self._broker.questions.ask(
+                subject, body, wanted, within_s, client_stopped
+            )
         finally:
-            self._requests.pop(gone, None)
+            self._requests.pop(client_stopped, None)
         self._check_live()
         return answers
 
@@ -366,8 +371,9 @@ class MemoryClient:
         return self._broker.drop_letter(id)
 
     def _settle(self, delivery: Delivery, verdict: Verdict) -> None:
+        """Apply the verdict on a delivery from a shared mailbox."""
         match verdict:
-            case Dead(reason):
+            case Dead(reason):  # the dead letter is stored even if the mailbox is gone
                 self._broker.bury(delivery, reason)
         self._in_flight.get(delivery.mailbox, set()).discard(delivery.position)
         box = self._broker.find(delivery.mailbox)
@@ -380,14 +386,17 @@ class MemoryClient:
                 box.retry(delivery.position, delay_s)
             case Requeue():
                 box.hand_back(delivery.position)
-                incarnation = self._incarnations.get(delivery.mailbox, 0)
+                # A broker forgets a requeue when it restarts. The JetStream client then repeats
+                # it, unless that client has stopped, or has abandoned the mailbox since.
+                abandon_count = self._abandon_counts.get(delivery.mailbox, 0)
                 box.remember(
-                    delivery.position, lambda: self._repeats_requeues(delivery.mailbox, incarnation)
+                    delivery.position,
+                    lambda: self._repeats_requeues(delivery.mailbox, abandon_count),
                 )
 
-    def _repeats_requeues(self, mailbox: Mailbox, incarnation: int) -> bool:
+    def _repeats_requeues(self, mailbox: Mailbox, abandon_count: int) -> bool:
         """Whether this client would repeat its requeues after a restart of the broker."""
-        return self._live and self._incarnations.get(mailbox, 0) == incarnation
+        return self._live and self._abandon_counts.get(mailbox, 0) == abandon_count
 
     def _attached(self, mailbox: Mailbox) -> Sequence[MemoryAttachment]:
         return [one for one in self._attachments.values() if one.mailbox == mailbox]

@@ -19,14 +19,19 @@ from typing import Final
 from crewlet.broker.server.highway_hash import highway_hash
 
 _HEAD: Final = Struct("<IQQH")
+"""The length, sequence, time and subject's length. Its bytes 4 to 19 are in the checksum."""
+
+# Flags in the top bits of the length and of the sequence. `% FLAG` clears the highest bit.
 _HAS_HEADERS: Final = 2**31
 _ERASED: Final = 2**63
 _TOMBSTONE: Final = 2**62
-_CHECKSUM: Final = 8
-_SECTOR: Final = 512
 
-_SUBJECT_SHOWN: Final = 1000
+_CHECKSUM_BYTES: Final = 8
+_SECTOR_BYTES: Final = 512
 
+_MAX_SUBJECT_BYTES: Final = 1000
+
+# The lookup table of CRC-32, and its inverse: each entry has a different top byte.
 _CRC_STEPS: Final = [zlib.crc32(bytes([byte]), 2**32 - 1) ^ (2**32 - 1) for byte in range(256)]
 _BYTE_OF_STEP: Final = {step >> 24: byte for byte, step in enumerate(_CRC_STEPS)}
 
@@ -71,10 +76,10 @@ class Block:
 
         A record that lies within the first `trusted` bytes is not hashed.
         """
-        if len(self.data) - start < _HEAD.size + _CHECKSUM:
+        if len(self.data) - start < _HEAD.size + _CHECKSUM_BYTES:
             return None
         end: int = start + _HEAD.unpack_from(self.data, start)[0] % _HAS_HEADERS
-        if not start + _HEAD.size + _CHECKSUM <= end <= len(self.data):
+        if not start + _HEAD.size + _CHECKSUM_BYTES <= end <= len(self.data):
             return None
         return end if end <= trusted or self._has_checksum(start, end) else None
 
@@ -90,10 +95,10 @@ class Block:
         too short as well, but its checksum is at the end of the block.
         """
         data = self.data
-        if len(data) - start < _HEAD.size + _CHECKSUM:
+        if len(data) - start < _HEAD.size + _CHECKSUM_BYTES:
             return True
-        last_sector = max(start, (len(data) - 1) // _SECTOR * _SECTOR)
-        if not any(data[last_sector:]) or bytes(_SECTOR) in data[start:]:
+        last_sector = max(start, (len(data) - 1) // _SECTOR_BYTES * _SECTOR_BYTES)
+        if not any(data[last_sector:]) or bytes(_SECTOR_BYTES) in data[start:]:
             return True
         is_short = start + _HEAD.unpack_from(data, start)[0] % _HAS_HEADERS > len(data)
         return is_short and not self._has_checksum(start, len(data))
@@ -116,14 +121,15 @@ class Block:
         """
         length, sequence, time, subject_length = _HEAD.unpack_from(self.data, start)
         body = start + _HEAD.size + subject_length
-        if length % _HAS_HEADERS != end - start or body >= end - _CHECKSUM:
+        if length % _HAS_HEADERS != end - start or body >= end - _CHECKSUM_BYTES:
             return None
         before = max(self._sequences(0, start), default=0)
         after = min(self._sequences(end, len(self.data)), default=before + 2)
         if not before < sequence < after:
             return None
         head = _HEAD.pack(end - start, sequence, time, subject_length)
-        rest = self.data[start + _HEAD.size : body] + b"\xc1" * (end - _CHECKSUM - body)
+        # The byte 0xC1 is invalid in both UTF-8 and MessagePack.
+        rest = self.data[start + _HEAD.size : body] + b"\xc1" * (end - _CHECKSUM_BYTES - body)
         record = head + rest + checksum(self.name, head[4:20] + rest)
         return Block(self.name, self.data[:start] + record + self.data[end:])
 
@@ -131,7 +137,7 @@ class Block:
         """The subject of the record at `start`, as far as it is readable. It may be wrong."""
         head = self.data[start : start + _HEAD.size].ljust(_HEAD.size, b"\0")
         first = start + _HEAD.size
-        subject = self.data[first : first + min(_HEAD.unpack(head)[3], _SUBJECT_SHOWN)]
+        subject = self.data[first : first + min(_HEAD.unpack(head)[3], _MAX_SUBJECT_BYTES)]
         # If the length is wrong, the body follows. It may be a secret, and is not shown.
         matched = re.fullmatch(rb"[\w$.=/:-]+", subject)
         return matched[0].decode() if matched and b"." in subject else ""
@@ -147,7 +153,7 @@ class Block:
         data = self.data
         length, _, _, subject_length = _HEAD.unpack_from(data, start)
         body = subject_end = start + _HEAD.size + subject_length
-        body_end = end - _CHECKSUM
+        body_end = end - _CHECKSUM_BYTES
         if length >= _HAS_HEADERS:
             body += 4
             headers_end = body + int.from_bytes(data[subject_end:body], "little")

@@ -30,14 +30,14 @@ NO_LOGS: Final = "the company has no state log: it has no `project` or `space`"
 _UNITS: Final = {"": 1, "b": 1, "kib": 2**10, "mib": 2**20, "gib": 2**30, "tib": 2**40}
 _SIZE: Final = re.compile(r"([0-9]{1,15}(?:\.[0-9]{1,6})?) ?([a-z]*)")
 
-_COPIES: Final = columns_of(
+_COPY_COLUMNS: Final = columns_of(
     "node state position lag retained size reported_at:reported", spare="reported_at"
 )
-_RECORDS: Final = columns_of("seq at kind by scope")
-_GATES: Final = columns_of("log node outcome position")
+_RECORD_COLUMNS: Final = columns_of("seq at kind by scope")
+_EVICTION_COLUMNS: Final = columns_of("log node outcome position")
 
 
-def token(position: Mapping[str, Any] | None) -> str:
+def position_text(position: Mapping[str, Any] | None) -> str:
     """Format a position in a log as `STREAM@GENERATION:SEQ`, or None as ''."""
     return "{stream}@{generation}:{seq}".format_map(position) if position else ""
 
@@ -56,9 +56,9 @@ def _size(context: click.Context, parameter: click.Parameter, text: str) -> int:
     return int(float(match[1]) * _UNITS[match[2]])
 
 
-def _with_token(row: Row) -> Row:
+def _with_position_text(row: Row) -> Row:
     position: Any = row["position"]
-    return {**row, "position": token(position)}
+    return {**row, "position": position_text(position)}
 
 
 @click.command(epilog=examples("retention status", "retention status -o json"))
@@ -81,11 +81,11 @@ def status(data: Path, out: Output) -> None:
         summary = {**_summary(log), **vectors.get(log["log"], {})}
         sink.write_text(("\n" if number else "") + table.pairs(summary))
         copies = [
-            {**_with_token(copy), "lag": "unknown" if copy["lag"] is None else copy["lag"]}
+            {**_with_position_text(copy), "lag": "unknown" if copy["lag"] is None else copy["lag"]}
             | {"size": "" if copy.get("bytes") is None else size_text(copy["bytes"])}
             for copy in log["nodes"]
         ]
-        out.rows(map(encode, copies), _COPIES)
+        out.rows(map(encode, copies), _COPY_COLUMNS)
         for copy in log["nodes"]:
             if copy["error"]:
                 sink.write_text(visible(f"{copy['node']}: {copy['error']}") + "\n")
@@ -152,20 +152,23 @@ def re_anchor(log: str, dry_run: bool, yes: bool, data: Path, out: Output) -> No
 
 def _plan_text(plan: Mapping[str, Any]) -> str:
     """Describe what a re-anchor would keep, give up and replace."""
-    kept = f"the copy of {plan['node']}, up to {token(plan['keeps'])} of {plan['keeps_until']}"
+    kept = (
+        f"the copy of {plan['node']}, up to {position_text(plan['keeps'])} of {plan['keeps_until']}"
+    )
     given_up = f"{counted(plan['records'], 'record')} in the log"
     lines = {
         "reason": plan["reason"],
         "kept": kept if plan["keeps_until"] else f"NOTHING: the copy of {plan['node']} is empty",
         "given up": given_up + plan["trimmed"] * ", and all other changes that this copy lacks",
         "replaced": [
-            {copy["node"]: f"its copy up to {token(copy['position'])}"} for copy in plan["copies"]
+            {copy["node"]: f"its copy up to {position_text(copy['position'])}"}
+            for copy in plan["copies"]
         ]
         or "no other node has reported a copy",
     }
     text = table.pairs(lines)
     if plan["listed"]:
-        text += table.plain(plan["listed"], _RECORDS)
+        text += table.plain(plan["listed"], _RECORD_COLUMNS)
     if more := plan["records"] - len(plan["listed"]):
         text += f"and {more:,} more\n"
     return text
@@ -194,8 +197,8 @@ ACTS: Final = (
             click.Option(["--force"], is_flag=True, help="Evict the node although it is alive."),
             _op_id(),
         ),
-        columns=_GATES,
-        shown=_with_token,
+        columns=_EVICTION_COLUMNS,
+        shown=_with_position_text,
         examples="retention evict node-2",
     ),
     RemoteCommand(
@@ -203,8 +206,8 @@ ACTS: Final = (
         about="Let an evicted node use the logs again.",
         more="If the trim has passed its copy, the node adopts another node's.",
         params=(node_id(required=True), _op_id()),
-        columns=_GATES,
-        shown=_with_token,
+        columns=_EVICTION_COLUMNS,
+        shown=_with_position_text,
         examples="retention readmit node-2",
     ),
 )

@@ -25,14 +25,14 @@ LIMITS: Final = {
 """The length of a post, in characters. Gitea states no limit."""
 
 RESERVED_CHARS: Final = 200
-"""Room for the marker and for the note that posts were left out."""
+"""Kept free for the marker by which crewlet finds its post again, and for the note CUT."""
 
 MAX_POSTS: Final = 50
 CUT: Final = "(The answer is too long for {most} posts, so a part of it is left out here.)\n\n"
 
 _CONVERTED: Final[dict[str, type[Markup]]] = {"slack": Slack, "jira": Jira}
 """The vendors that have a markup of their own. The others render Markdown."""
-_GROWS_WHEN_DISARMED: Final = ("gitlab", "mattermost")
+_GROWS_WHEN_ESCAPED: Final = ("gitlab", "mattermost")
 """The vendors whose posts are escaped after the cut, which adds at most a third."""
 
 _STARTS_WITH_TEXT: Final = re.compile(r"(?!h\d\. |bq\. )[^\W\d_][^\n|]*(?:\Z|\n(?![-=|]))")
@@ -53,20 +53,25 @@ def posts_for(
 
     At Slack and Jira, a mention in the text becomes the name that `names` has for its account."""
     blocks = _blocks(vendor, text, mentions, names)
-    room = LIMITS[vendor] - RESERVED_CHARS
+    limit = LIMITS[vendor] - RESERVED_CHARS
     whole = joined(blocks)
-    if _units(whole) <= room and _units(inert := _disarmed(vendor, whole)) <= room:
-        return Posts((inert,))
-    texts = packed(blocks, room * 3 // 4 if vendor in _GROWS_WHEN_DISARMED else room, _units)
+    if (
+        _utf16_length(whole) <= limit
+        and _utf16_length(escaped_whole := _escaped(vendor, whole)) <= limit
+    ):
+        return Posts((escaped_whole,))
+    texts = packed(
+        blocks, limit * 3 // 4 if vendor in _GROWS_WHEN_ESCAPED else limit, _utf16_length
+    )
     left_out = max(0, len(texts) - MAX_POSTS)
     if left_out:  # the end is kept, because it usually has the conclusion
         texts[MAX_POSTS - 1 :] = [CUT.format(most=MAX_POSTS) + texts[-1]]
-    return Posts(tuple(_disarmed(vendor, one) for one in texts), left_out)
+    return Posts(tuple(_escaped(vendor, one) for one in texts), left_out)
 
 
 def fitted(vendor: str, text: str, mentions: str = "") -> str:
     """Like `posts_for`, as one text of any length."""
-    return _disarmed(vendor, joined(_blocks(vendor, text, mentions)))
+    return _escaped(vendor, joined(_blocks(vendor, text, mentions)))
 
 
 def split_markdown(text: str, room: int, size: Size) -> list[str]:
@@ -102,17 +107,17 @@ def _cleaned(text: str) -> str:
     return markdown.fenced_if_costly(re.sub(r"\r\n?", "\n", text))
 
 
-def _disarmed(vendor: str, text: str) -> str:
-    """Disarm commands and mentions of everyone at GitLab and Mattermost."""
+def _escaped(vendor: str, text: str) -> str:
+    """Escape commands and mentions of everyone at GitLab and Mattermost."""
     if vendor == "gitlab":
         text = markdown.without_quick_actions(text)
     return (
         markdown.without_calls(text, html=vendor == "gitlab")
-        if vendor in _GROWS_WHEN_DISARMED
+        if vendor in _GROWS_WHEN_ESCAPED
         else text
     )
 
 
-def _units(text: str) -> int:
+def _utf16_length(text: str) -> int:
     """Return the length in UTF-16 units, as some servers count it. An emoji has two."""
     return len(text.encode("utf-16-le")) // 2

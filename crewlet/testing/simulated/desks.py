@@ -56,9 +56,9 @@ class DeskEnvironment(MemoryEnvironment):
         self._servers: Servers = {}
         self._callers = Callers(fleet, tuple(DESKS), self._nodes)
         self._chance = Random(f"desks {fleet.plan.seed}")  # noqa: S311 - not a secret
-        self._desk_temper = TurnSampler(fleet.plan.knobs, self._chance.getrandbits(32))
-        self._latest = float("-inf")
-        self._unanswered: set[str] = set()
+        self._desk_sampler = TurnSampler(fleet.plan.knobs, self._chance.getrandbits(32))
+        self._latest = float("-inf")  # the latest time that any node's clock has shown
+        self._unanswered: set[str] = set()  # store keys whose next read times out
         fleet.history.hear(self._on_fault, ("fault", "hold"))
 
     async def prepare(self) -> None:
@@ -69,22 +69,22 @@ class DeskEnvironment(MemoryEnvironment):
         self.fleet.world.create_task(self._callers.run())
 
     def join(self, host: Host) -> MemorySession:
-        office = super().join(host)
-        office.store.others = dict.fromkeys(DESKS, self._on_rows)
-        office.store.unanswered = self._unanswered
-        return office
+        session = super().join(host)
+        session.store.others = dict.fromkeys(DESKS, self._on_rows)
+        session.store.unanswered = self._unanswered
+        return session
 
     async def fleet_spec(self, host: Host, store: LinkedStore) -> FleetSpec:
         broker = PeerBroker(host, store, self._outside, self._servers)
         ledger = self._ledgers[host.name]
-        node = DeskNode(host, broker, ledger, self._desk_temper, self._callers.ids, self._latest_s)
+        node = DeskNode(host, broker, ledger, self._desk_sampler, self._callers.ids, self._latest_s)
         self._nodes[host.name] = node
         await node.tasks.start()
         return node.added_to(await super().fleet_spec(host, store))
 
     def calm(self) -> None:
         super().calm()
-        self._callers.ended = self._desk_temper.calm = True
+        self._callers.ended = self._desk_sampler.calm = True
         self.fleet.world.create_task(self._check_lateness())
         self.fleet.world.create_task(self._send_last_task())
 
@@ -134,8 +134,9 @@ class DeskEnvironment(MemoryEnvironment):
             task = self._callers.ids.get(row.event_id.removeprefix(resumed_key("")))
             if not written or task is None:
                 continue
-            holder = self._peek(LEDGER, ledger_key(desk, row.result_in)) if row.result_in else None
-            if result := row.result if holder is None else _decoded(holder.value).result:
+            # If several tasks share a result, one row has it, and `result_in` names that row.
+            shared = self._peek(LEDGER, ledger_key(desk, row.result_in)) if row.result_in else None
+            if result := row.result if shared is None else _decoded(shared.value).result:
                 key = result.answer or result.reason
                 add("task_result", msg=task, code=result.outcome, key=key, sent=self._latest_s())
 
@@ -143,7 +144,7 @@ class DeskEnvironment(MemoryEnvironment):
 
     def _on_fault(self, record: Record) -> None:
         """When the operator moves or holds a seat, sometimes do the same to a desk."""
-        self._latest_s()  # a clock may be about to jump or stop
+        self._latest_s()  # note the time now, because the fault may change or stop a clock
         is_hold = record.kind == "hold"
         if self.temper.calm or not (is_hold or record.code == "move"):
             return

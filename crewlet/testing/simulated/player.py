@@ -1,7 +1,8 @@
 """Plays one plan of faults against a user's handler, for `simulate` and `play`.
 
-A handler runs on the fleet of `actors.simulation`, which has the most faults and checks. One that
-waits needs runs, timers and colleagues, so it runs on whole nodes.
+A handler normally runs on the fleet of `actors.simulation`, which has the most faults and checks.
+That fleet cannot suspend a turn. So a handler that waits, as for a timer or a colleague, runs on
+complete nodes instead (`on_nodes`).
 """
 
 import asyncio
@@ -31,7 +32,7 @@ from crewlet.testing.simulated.invariants import Invariant, Invariants
 from crewlet.testing.simulated.quiet import quiet
 from crewlet.testing.simulated.workload import Workload, faults_of
 
-type Made = tuple[Answer, Mapping[str, Invariant]]
+type HandlerAndInvariants = tuple[Answer, Mapping[str, Invariant]]
 """What a run is given: the handler, and the user's invariants by name."""
 
 
@@ -58,7 +59,7 @@ class Player:
     def __init__(
         self,
         company: Company,
-        make: Callable[[], Made],
+        make: Callable[[], HandlerAndInvariants],
         workload: Workload,
         minutes: float,
         *,
@@ -78,27 +79,27 @@ class Player:
         full_plan = self.fitted(plan(seed, profile, faults_s=seconds))
         return full_plan.only(list(faults_of(seed, seconds))) if self.on_nodes else full_plan
 
-    def fitted(self, made: Plan) -> Plan:
+    def fitted(self, fault_plan: Plan) -> Plan:
         """Give the plan the company's seats, one task a turn, and no poison or corrupt messages."""
         knobs = replace(
-            made.knobs,
+            fault_plan.knobs,
             seats=len(self.company.agents()),
             max_batch=1,
             linger_s=self.company.batch_options.window_s,
             poison_chance=0.0,
             corrupt_chance=0.0,
         )
-        return replace(made, knobs=knobs)
+        return replace(fault_plan, knobs=knobs)
 
-    def run(self, this: Plan, *, keep: bool = False) -> PlayedRun:
+    def run(self, fault_plan: Plan, *, keep: bool = False) -> PlayedRun:
         """Run one plan. With `keep`, also return all its records. Raises NeedsNodes."""
-        played = self._play(this, keep=keep)
+        played = self._play(fault_plan, keep=keep)
         outcome = played.outcome
         if self._compares and played.endings and not outcome.violations:
             if self.on_nodes not in self._references:
-                plan_without_faults = replace(this.only(()), drills=False)
+                plan_without_faults = replace(fault_plan.only(()), drills=False)
                 self._references[self.on_nodes] = Reference(
-                    self._play(plan_without_faults, is_calm=True).endings
+                    self._play(plan_without_faults, is_reference=True).endings
                 )
             if text := next(self._references[self.on_nodes].differences(played.endings), ""):
                 violation = Violation(SAME_RESULT, outcome.virtual_s, outcome.records, text)
@@ -112,13 +113,16 @@ class Player:
         results = reference.unchecked if reference else ["whether faults change the answers"]
         return (*self._unchecked, *results, "cancels, and so each `undo`")
 
-    def _play(self, this: Plan, *, keep: bool = False, is_calm: bool = False) -> PlayedRun:
+    def _play(
+        self, fault_plan: Plan, *, keep: bool = False, is_reference: bool = False
+    ) -> PlayedRun:
+        """Run a plan once. The reference run has no faults, and the others are compared with it."""
         handler, user_invariants = self._make()
         if not user_invariants:
             effects = "whether an outside effect was made twice"
             self._unchecked[f"{effects}: only an invariant of yours can see that"] = None
-        played = PlayedRun(this)
-        invariants = Invariants({} if is_calm else user_invariants)
+        played = PlayedRun(fault_plan)
+        invariants = Invariants({} if is_reference else user_invariants)
 
         def listen(history: History) -> None:
             if keep:
@@ -126,10 +130,12 @@ class Player:
             played.timeline.listen(history)
 
         begun = time.process_time()
-        with quiet(), _seeded_random(this.seed):
+        with quiet(), _seeded_random(fault_plan.seed):
             if self.on_nodes:
-                play = partial(self._on_nodes, played, handler, invariants, listen, is_calm=is_calm)
-                run_virtual(play, seed=this.seed)
+                play = partial(
+                    self._on_nodes, played, handler, invariants, listen, is_reference=is_reference
+                )
+                run_virtual(play, seed=fault_plan.seed)
             else:
                 self._on_fleet(played, handler, invariants, listen)
         if invariants.error is not None:
@@ -144,20 +150,22 @@ class Player:
         invariants: Invariants,
         listen: Callable[[History], None],
     ) -> None:
-        this = played.plan
-        late_s = 1.0 + this.knobs.linger_s
+        fault_plan = played.plan
+        late_s = 1.0 + fault_plan.knobs.linger_s
         rules = Rules(backoff=FAST_BACKOFF, max_batch=1, lift_s=late_s, graceful_s=late_s)
 
         def site(fleet: Fleet) -> CompanySite:
             listen(fleet.history)
-            invariants.listen(fleet.history, f"seed {this.seed}", fleet.fail, fleet.world.stop)
+            invariants.listen(
+                fleet.history, f"seed {fault_plan.seed}", fleet.fail, fleet.world.stop
+            )
             environment = CompanySite(
                 fleet, self.company, handler, self.workload.texts, played.failures
             )
             played.endings = environment.endings
             return environment
 
-        played.outcome = run(this, site, rules=rules, faults_s=self.minutes * 60.0)
+        played.outcome = run(fault_plan, site, rules=rules, faults_s=self.minutes * 60.0)
         if any(one.invariant == NEEDS_NODES for one in played.outcome.violations):
             raise NeedsNodes
 
@@ -168,13 +176,13 @@ class Player:
         invariants: Invariants,
         listen: Callable[[History], None],
         *,
-        is_calm: bool,
+        is_reference: bool,
     ) -> None:
         # These load the whole node, which the other fleet does not need.
         from crewlet.testing.offline import without_handlers
         from crewlet.testing.simulated.whole_nodes import NodeRun, Setup
 
-        this = played.plan
+        fault_plan = played.plan
         played.is_repeatable = is_async(handler)
         threaded = [seat.handle for seat in self.company.agents() if not played.is_repeatable]
         setup = Setup(
@@ -183,7 +191,7 @@ class Player:
             seconds=self.minutes * 60.0,
             threaded=threaded,
         )
-        nodes = NodeRun(setup, None if is_calm else this.seed, handler)
+        nodes = NodeRun(setup, None if is_reference else fault_plan.seed, handler)
         history = nodes.history
         now = asyncio.get_running_loop().time
         violations: list[Violation] = []
@@ -192,17 +200,18 @@ class Player:
             violations.append(Violation(name, now(), history.count, text))
 
         listen(history)
-        invariants.listen(history, f"seed {this.seed}", fail)
-        await nodes.play(None if is_calm else this.decisions)
+        invariants.listen(history, f"seed {fault_plan.seed}", fail)
+        await nodes.play(None if is_reference else fault_plan.decisions)
         for seat, count in (+nodes.lost).items():
+            # S6 is the invariant that no stored message is lost.
             fail("S6", f"{seat} lost {count} tasks")
         for reason in (one for turns in nodes.turns.values() for one in turns.reasons.elements()):
             played.failures.failed(reason)
         turns = sum(one.succeeded + one.reasons.total() for one in nodes.turns.values())
         played.endings = nodes.endings
         played.outcome = Outcome(
-            this.seed, this.profile, tuple(violations[:1]), history.digest, history.count,
-            handoffs=0, turns=turns, virtual_s=now(),
+            fault_plan.seed, fault_plan.profile, tuple(violations[:1]), history.digest,
+            history.count, handoffs=0, turns=turns, virtual_s=now(),
         )  # fmt: skip
         faults_left_out = (
             "pauses, cut links, wrong clocks and the order of sets, as the handler waits"

@@ -73,7 +73,7 @@ class RunStore:
         run = stored.run
         if run.outbox is not None:
             raise HoldsReply(f"run {run.run_id} of {run.handle} has a reply that was not taken")
-        if not run.told:
+        if not run.told:  # its end is not published yet
             raise ValueError(f"run {run.run_id} of {run.handle} is not over")
         await ROWS.delete(self._store, key_of(run.handle, run.run_id))
 

@@ -6,10 +6,10 @@ from crewlet.broker.memory.store import MemoryBuckets, MemoryStore
 
 def copy_of(shelves):
     copy = MemoryBuckets()
-    for name, shelf in shelves._shelves.items():
+    for name, shelf in shelves._buckets.items():
         log = next(log for log, counter in shelves._logs.items() if counter is shelf.revisions)
         counter = copy._logs.setdefault(log, type(shelf.revisions)(shelf.revisions.last))
-        copy._shelves[name] = type(shelf)(shelf.age_s, counter, [], dict(shelf._entries))
+        copy._buckets[name] = type(shelf)(shelf.age_s, counter, [], dict(shelf._entries))
     return copy
 
 

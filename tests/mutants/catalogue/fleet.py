@@ -52,7 +52,7 @@ def m1_fence_is_not_checked(patch: Patches) -> None:
     record = MemoryStore.record
 
     async def unchecked(store: MemoryStore, bucket: Any, rows: Any, fence: Fence) -> None:
-        row = store._shelves.of(LEASES).live(lease_key(fence.resource))
+        row = store._buckets.of(LEASES).live(lease_key(fence.resource))
         now = fence if row is None else replace(fence, revision=row.revision)
         await record(store, bucket, rows, now)
 
@@ -73,12 +73,12 @@ def m4_put_instead_of_cas(patch: Patches) -> None:
     async def made(store: MemoryStore, bucket: Any, key: str, value: bytes) -> int:
         if bucket is not LEASES:
             return await create(store, bucket, key, value)
-        return (await store._shelf(bucket, key)).write(key, value)
+        return (await store._reach_bucket(bucket, key)).write(key, value)
 
     async def put(store: MemoryStore, bucket: Any, key: str, value: bytes, revision: int) -> int:
         if bucket is not LEASES:
             return await update(store, bucket, key, value, revision)
-        return (await store._shelf(bucket, key)).write(key, value)
+        return (await store._reach_bucket(bucket, key)).write(key, value)
 
     patch.set(MemoryStore, "create", made)
     patch.set(MemoryStore, "update", put)

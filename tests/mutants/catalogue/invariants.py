@@ -37,8 +37,8 @@ def a_completion_is_written_over(patch: Patches) -> None:
     recorded = MemoryStore.record
 
     async def record(store: MemoryStore, bucket: Any, rows: Any, fence: Any) -> None:
-        shelf = await store._shelf(bucket)
-        lease = store._shelves.of(LEASES).live(lease_key(fence.resource))
+        shelf = await store._reach_bucket(bucket)
+        lease = store._buckets.of(LEASES).live(lease_key(fence.resource))
         if lease is not None and lease.revision == fence.revision:
             for key in rows:
                 if shelf.live(key) is not None:

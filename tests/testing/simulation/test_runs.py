@@ -132,7 +132,7 @@ def test_a_server_that_does_not_check_the_fence_is_found(monkeypatch: pytest.Mon
     """The leases are deleted while completions are on their way over slow links."""
 
     async def unchecked(self: MemoryStore, bucket: Any, rows: Any, fence: Any) -> None:
-        shelf = await self._shelf(bucket)
+        shelf = await self._reach_bucket(bucket)
         for key, value in rows.items():
             shelf.write(key, value)
 

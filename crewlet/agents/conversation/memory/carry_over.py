@@ -5,6 +5,13 @@ plus a list of their writing calls. Texts older than the retention are dropped.
 
 All that a model keeps of earlier turns is in `Start.previous`. Every reader of the log builds the
 same messages from it. That matters because a compaction's `Replaced.count` is an index into them.
+
+These flags in a message's metadata matter here:
+
+- `alone`: the message is kept, but the tool calls and results of its turn are not.
+- `own`: it is a user message that reports what the seat itself said or did.
+- `spoken`: people or colleagues have read its text.
+- `cut`: its text was shortened. `gap` marks the notice that something is cut or left out.
 """
 
 from collections.abc import Iterable, Sequence
@@ -76,7 +83,11 @@ def next_start(
     older, last = _split_at_last_turn(state, start)
     # The last turn keeps its calls and results only if a model has answered it, without a refusal.
     keeps_last_calls = state.answer is not None and state.rounds > 0 and not state.refused
-    if keeps_last_calls and _stays_whole(state, start, now) and _is_current(older, since):
+    if (
+        keeps_last_calls
+        and _keeps_earlier_calls(state, start, now)
+        and _is_reusable_unchanged(older, since)
+    ):
         return replace(row, previous=(*older, *last), whole=len(earlier))
     dialogue = said_in(_without_renewed(older))
     last = _without_renewed(last)
@@ -159,7 +170,7 @@ def _without_renewed(messages: Iterable[Message]) -> list[Message]:
     return [one for one in messages if not metadata_of(one).renewed]
 
 
-def _stays_whole(state: LogState, start: Start, now: datetime) -> bool:
+def _keeps_earlier_calls(state: LogState, start: Start, now: datetime) -> bool:
     """Whether the earlier turns keep their tool calls and results, for the provider's cache."""
     if not start.previous or state.compacted or now - start.at > CACHED_FOR:
         return False
@@ -169,7 +180,7 @@ def _stays_whole(state: LogState, start: Start, now: datetime) -> bool:
     return turns < WHOLE_TURNS and len(str(whole)) <= WHOLE_CHARS
 
 
-def _is_current(messages: Sequence[Message], since: datetime) -> bool:
+def _is_reusable_unchanged(messages: Sequence[Message], since: datetime) -> bool:
     """Whether no message has expired and, if one was shortened, a notice says so."""
     metas = list(map(metadata_of, messages))
     if any(meta.said_at and meta.said_at < since for meta in metas):

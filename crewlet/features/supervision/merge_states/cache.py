@@ -2,8 +2,9 @@
 
 An item's merge state says whether its work merges by itself, will ask a person, or is held.
 
-Reading a state takes many times longer than listing the item. No merge depends on this cache: the
-node reads a lineage afresh before each one.
+A state is read from items of the tracker, from the landings of their branches, and from the stored
+acts of people, such as an approval or a refusal. That takes many times longer than listing the
+item. No merge depends on this cache: the node reads those records afresh before each merge.
 """
 
 import asyncio
@@ -45,24 +46,24 @@ class StateCache:
     """
 
     def __init__(self, host: Host, changed: asyncio.Event) -> None:
-        self._has_changed = changed
+        self._change_event = changed
         self._host = host
         self._lock = asyncio.Lock()
         self._readings: dict[str, StateReading] = {}
         self._read_at: dict[str, float] = {}  # the oldest first
-        self._changed: set[str] = set()
-        self._position = 0
-        self._settings: object = None
+        self._changed_sources: set[str] = set()
+        self._position = 0  # in the tracker's log; changes up to here have been handled
+        self._settings: object = None  # if these change, all states are outdated
         self.watched = WatchedRows()
-        self._buckets: set[str] = set()
+        self._watched_buckets: set[str] = set()
         self._changed_while_loading: set[str] | None = set()
         """The branches that have changed while the open ones are first read. None after that."""
 
     def note_change(self, source: str) -> None:
         """Note that the item with this id, or the row with this key, has changed."""
-        self._has_changed.set()
-        if len(self._changed) < MAX_CHANGED:
-            self._changed.add(source)
+        self._change_event.set()
+        if len(self._changed_sources) < MAX_CHANGED:
+            self._changed_sources.add(source)
         else:
             self.forget()
 
@@ -72,7 +73,7 @@ class StateCache:
         self.note_change(stored_key)
 
     def forget(self) -> None:
-        self._settings = None
+        self._settings = None  # the next read sees other settings, and so drops all states
 
     async def of_all(self) -> dict[str, StateReading]:
         return await self.of((await listed_by(self._host.state_logs, OPEN_ITEMS))[:MAX_ITEMS])
@@ -105,14 +106,15 @@ class StateCache:
         self._read_at.pop(key, None)
 
     async def _drop_outdated(self) -> None:
+        """Drop each state that was read from an item or a row that has changed since."""
         host, logs = self._host, self._host.state_logs
         known = Freshness(level="stale", min_position=logs.floors.of(STREAM))
         since = Since(position=self._position)
         affected = (await logs.read(AFFECTED, since, surface="rest", freshness=known)).value
         settings = (host.company(), frozenset(host.disabled.known))
         is_all = affected.is_all or settings != self._settings
-        changed = {*affected.ids, *self._changed}
-        self._position, self._settings, self._changed = affected.position, settings, set()
+        changed = {*affected.ids, *self._changed_sources}
+        self._position, self._settings, self._changed_sources = affected.position, settings, set()
         for key, reading in list(self._readings.items()) if is_all or changed else ():
             if is_all or not changed.isdisjoint(reading.reads):
                 self._drop(key)
@@ -123,10 +125,10 @@ class StateCache:
             (ON_ITEMS.bucket, "", self._on_acts_row),
             (BY_BRANCH.bucket, BY_BRANCH.stored_key(), self._on_landing_row),
         ):
-            if bucket.name not in self._buckets:
+            if bucket.name not in self._watched_buckets:
                 watch = await self._host.store.watch(bucket, prefix, on_entry)
                 self._host.closers.push_async_callback(watch.close)
-                self._buckets.add(bucket.name)
+                self._watched_buckets.add(bucket.name)
         if self._changed_while_loading is not None:
             landings = await LandingStore(self._host.store).open()
             self.watched.branches |= {
@@ -140,8 +142,11 @@ class StateCache:
             self.watched.keys.discard(entry.key)
 
     def _on_landing_row(self, entry: Entry) -> None:
-        # A watch begins with all stored rows. Most have ended, so those are not decoded.
-        if BY_BRANCH.bucket.name not in self._buckets or not (id := BY_BRANCH.key_in(entry.key)):
+        # A watch first reports all stored rows, and most of those landings have ended. So these
+        # reports are ignored, and `_watch` reads only the open landings.
+        if BY_BRANCH.bucket.name not in self._watched_buckets or not (
+            id := BY_BRANCH.key_in(entry.key)
+        ):
             return
         if self._changed_while_loading is not None:
             self._changed_while_loading.add(id)

@@ -53,7 +53,7 @@ INVARIANTS: Final = (
 - `purge`: a trim stays below its published floor, and passes no node's position and no hold.
 """
 
-FLOOR_NEWS_S: Final = 60.0
+MAX_FLOOR_DELAY_S: Final = 60.0
 """How long a node may be unaware of a new floor, below which the log may be purged.
 
 It allows for stale reads of the store, followed by heartbeats that time out.
@@ -125,6 +125,7 @@ class Audit:
         `began` is the time at which the read began, and the log's newest version at that time.
         `lag` is the node's lag now.
         """
+        began_s, head_at_start = began
         offset = answer.position.offset
         node = answer.node
         description = f"{node} answered {key or 'all'} = {answer.value} at {offset}, {answer.level}"
@@ -155,9 +156,9 @@ class Audit:
             self._fail("lag", f"{description}, with {answer.lag}, but the node's is {lag}")
         self._check_floor(node, offset, description)
         if answer.level == "linearizable":
-            self._keep(answer, key, began[0])
-            since_fork = began[0] > self.truth.fork_s and began[1] in self.truth.head.history()
-            if since_fork and not any(began[1] in one.history() for one in versions):
+            self._record_read(answer, key, began_s)
+            since_fork = began_s > self.truth.fork_s and head_at_start in self.truth.head.history()
+            if since_fork and not any(head_at_start in one.history() for one in versions):
                 self._fail(
                     "stream", f"{description}, from a history that the restored log does not have"
                 )
@@ -168,14 +169,14 @@ class Audit:
         A node that recently could not reach the log is excused: it may serve stale reads under the
         last floor that it knew.
         """
-        news_deadline_s = self._time() - FLOOR_NEWS_S
-        if self._world.log_missed_at_s.get(node, 0.0) >= news_deadline_s:
+        known_if_before_s = self._time() - MAX_FLOOR_DELAY_S
+        if self._world.log_missed_at_s.get(node, 0.0) >= known_if_before_s:
             return
-        if self._world.blind_since.get(node, news_deadline_s) < news_deadline_s:
+        if self._world.blind_since.get(node, known_if_before_s) < known_if_before_s:
             self._fail(
                 "floor", f"{description}, although it has long been unable to read the floor"
             )
-        known_floors = [floor for at_s, floor in self._floors if at_s < news_deadline_s]
+        known_floors = [floor for at_s, floor in self._floors if at_s < known_if_before_s]
         if known_floors and self.truth.fork is None:
             offsets = (one.copy.offset for one in self.truth.head.history())
             if any(offset < one and one[1] < known_floors[-1].seq for one in offsets):
@@ -184,7 +185,7 @@ class Audit:
                     f"{description}, long after the floor had risen to {known_floors[-1].seq}",
                 )
 
-    def _keep(self, answer: Answer[Any], key: str | None, began: float) -> None:
+    def _record_read(self, answer: Answer[Any], key: str | None, began: float) -> None:
         """Keep a linearizable read, one call for each key, for the check in `finish`."""
         values = {key: answer.value} if key else answer.value
         for one in (key,) if key else (*KEYS, COUNTER) if answer.complete else ():
@@ -276,7 +277,7 @@ class Audit:
 
 def _calls(op: Operation, attempts: list[Attempt], fork_s: float) -> list[Call]:
     """An operation as the checker's calls. An answer `unchanged` has read the value."""
-    name = op.command.name.removesuffix("2")
+    name = op.command.name.removesuffix("2")  # `set2` is `set` with a record of version 2
     args = op.args
     action: Any = {"bump": "add", "purge": "set"}.get(name, name)
     value = args.new if isinstance(args, Swap) else None if name == "purge" else args.value

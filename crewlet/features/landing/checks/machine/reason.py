@@ -6,6 +6,8 @@ person.
 
 The node calls `ruling`, with facts that it has just read, before each push to a base and each merge
 of a pull request. docs/reference/checks.md has the rule for users. No I/O.
+
+In the names here, the agent's "claim" is its calling the work finished.
 """
 
 from datetime import datetime
@@ -86,8 +88,8 @@ def ruling(landing: Landing, facts: Facts) -> Ruling:
         return DoNotMerge()
     if not (landing.is_proposed or landing.approved_by):
         return DoNotMerge(sentences.UNCLAIMED)
-    # A running turn has moved its item back. Only a later approval overrides that, and not a
-    # review.
+    # `moves` has the items that a running turn has moved back to `todo` or `doing`. The merge waits
+    # for that turn, unless a person has approved since. A review on the forge is not enough.
     is_review = landing.approval is not None and landing.approval.review is not None
     if any(is_review or not landing.has_approval_since(move.at) for move in landing.moves):
         return Hold("check", f"the answer of {landing.seat}, which has moved its item back")
@@ -132,6 +134,7 @@ def _is_auto(facts: Facts) -> bool:
 
 def _why_needs_person(landing: Landing, facts: Facts) -> str:
     """Return a cause to ask a person that no claim of the agent can make up for, or ''."""
+    # A foreign commit is one that a person has pushed to the agent's branch.
     has_foreign = (
         landing.pull is not None and landing.has_pull and landing.pull.compared.has_foreign
     )
@@ -143,7 +146,7 @@ def _why_needs_person(landing: Landing, facts: Facts) -> str:
         return facts.why_needs_person
     if landing.why_needs_person or landing.has_outsider:
         return landing.why_needs_person or sentences.OUTSIDER
-    # The refusal has ended, but `automerge` merges only another change.
+    # If a person has refused this very commit, a later `automerge` does not merge it.
     return sentences.SAME_COMMIT if landing.is_refused and facts.consent.automerge else ""
 
 
@@ -173,6 +176,7 @@ def _pending_instructions(landing: Landing, facts: Facts) -> Hold | InstructAgen
         return Hold("unread", f"{landing.seat} to read a new message")
     instructions = tuple(one for one in consent.instructions if one.at > landing.instructed_until)
     times = [one.at for one in instructions]
+    # If the work is not claimed, the agent is also told once that `automerge` has been set.
     if (
         consent.automerge_at is not None
         and not landing.is_claimed
@@ -203,19 +207,17 @@ def _ask_unless_auto(landing: Landing, facts: Facts) -> AskPerson | None:
         return AskPerson(
             consent.why_needs_person or sentences.why_automerge_unused(consent.unused_automerge)
         )
-    if not all(
-        one.goal for one in consent.objections
-    ):  # an objection is somewhere else than on a goal
+    has_objection_outside_goals = not all(one.goal for one in consent.objections)
+    if has_objection_outside_goals:
         return AskPerson(consent.why_needs_person)
     if not landing.is_claimed:
         return AskPerson(consent.why_needs_person or sentences.NOT_CLAIMED, is_lasting=False)
     if "review" in landing.claimed_states.values():
         return AskPerson(sentences.WANTS_REVIEW)
-    if (
-        landing.is_refused and not consent.objections
-    ):  # an approval on the goal has ended the refusal
+    # This commit was refused. An approval on the goal has ended that objection, but is not enough.
+    if landing.is_refused and not consent.objections:
         return AskPerson(sentences.SAME_COMMIT)
-    if facts.check_result.doubt:  # the verdict names it
+    if facts.check_result.doubt:  # the check's own text already says why a person is needed
         return AskPerson(consent.why_needs_person)
     return (
         AskPerson(consent.why_needs_person, is_lasting=False)

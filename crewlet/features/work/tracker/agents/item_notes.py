@@ -10,13 +10,14 @@ from crewlet.features.work.tracker.reads.surroundings import Addition, Drop, Sur
 from crewlet.sources.mentions import has_question
 from crewlet.turns.contract.branch import listed
 
-ROOM_CHARS: Final = 4000
+MAX_LIST_CHARS: Final = 4000
 """The most characters for the texts of the goals, and again for those of the blockers.
 
 The limit matters because no later compaction of the conversation shortens these texts.
 """
 
 MAX_ADDITIONS: Final = 10
+"""How many of people's latest comments and edits on the item's goals (its parents) are shown."""
 
 
 def notes_on(key: str, surroundings: Surroundings, company: Company) -> FeatureBriefing:
@@ -56,7 +57,7 @@ def notes_on(key: str, surroundings: Surroundings, company: Company) -> FeatureB
         sentences.append(f"{earlier} earlier additions are left out; `work_get` has them.")
     texts = [
         *_fit_as_list(blockers),
-        *_fit_as_list([_describe_addition(one) for one in additions[-MAX_ADDITIONS:]]),
+        *_fit_as_list([_describe_goal_addition(one) for one in additions[-MAX_ADDITIONS:]]),
     ]
     return FeatureBriefing(" ".join(sentences), "\n".join(texts))
 
@@ -66,7 +67,7 @@ def _describe_drop(drop: Drop) -> str:
     return f"{drop.key} was dropped by {drop.by}: {drop.title}\n{reason}"
 
 
-def _describe_addition(one: Addition) -> str:
+def _describe_goal_addition(one: Addition) -> str:
     act = one.act
     start = f"{act.at:%Y-%m-%d %H:%M} UTC, {act.by}"
     if act.field != "comment":
@@ -78,16 +79,16 @@ def _describe_addition(one: Addition) -> str:
 
 
 def _fit_as_list(texts: Sequence[str]) -> list[str]:
-    """Return the texts as list items that together fit into ROOM_CHARS.
+    """Return the texts as list items that together fit into MAX_LIST_CHARS.
 
     Short texts stay whole, and the long ones share the rest. A text's further lines are indented,
     so that it cannot pose as another item.
     """
-    room = ROOM_CHARS
+    chars_left = MAX_LIST_CHARS
     shares = {}
     for rank, index in enumerate(sorted(range(len(texts)), key=lambda n: len(texts[n]))):
-        shares[index] = min(len(texts[index]), room // (len(texts) - rank))
-        room -= shares[index]
+        shares[index] = min(len(texts[index]), chars_left // (len(texts) - rank))
+        chars_left -= shares[index]
     cut = (
         text if len(text) == shares[n] else f"{text[: shares[n]]} [cut; `work_get` has all]"
         for n, text in enumerate(texts)
