@@ -31,20 +31,23 @@ class _Turn(Struct):
 
 
 class Faults:
-    """Collects the faults that took effect, also those of the drills, which are in no plan."""
+    """Collects the faults that took effect.
+
+    The record `calm` ends the planned faults. Any later fault belongs to a drill, and is marked so.
+    """
 
     def __init__(self) -> None:
         self.lines: list[_Line] = []
-        self._calm = False
+        self._in_drills = False
 
     def listen(self, history: History) -> None:
         history.hear(self._on_record, ("fault", "hold", "calm"))
 
     def _on_record(self, record: Record) -> None:
         if record.kind == "calm":
-            self._calm = True
+            self._in_drills = True
         elif record.code in KINDS:  # the other codes end a fault
-            detail = "(drill)" if self._calm else record.key
+            detail = "(drill)" if self._in_drills else record.key
             words = (record.code, record.node, record.seat, detail)
             self.lines.append((record.t, " ".join(filter(None, words))))
 
@@ -68,7 +71,7 @@ class Timeline:
             case "turn_start":
                 self._running[node_and_seat] = _Turn(record)
                 self._turns.append(self._running[node_and_seat])
-            case "turn_letter":
+            case "turn_letter":  # one record for each message of the turn
                 self._running[node_and_seat].messages[record.msg] = record.msg in self._counts
                 self._counts[record.msg] += 1
             case "turn_end" if node_and_seat in self._running:
@@ -83,8 +86,8 @@ class Timeline:
         return self._counts.keys() & re.findall(r"[a-z]+-\d+", text)
 
     def has_cut(self, named: Collection[str]) -> bool:
-        """Whether a turn was cut that had one of these messages, or one that shared their turn."""
-        return any(turn.end in _CUT for turn in self._turns_with(self._beside(named)))
+        """Whether a cut turn had one of these messages, or one that shared a turn with them."""
+        return any(turn.end in _CUT for turn in self._turns_with(self._sharing_a_turn(named)))
 
     def lines(self, named: Collection[str]) -> list[str]:
         """Return the report's lines: the latest faults, and the turns of the `named` messages.
@@ -95,15 +98,16 @@ class Timeline:
         cut = {msg for turn in self._turns if turn.end in _CUT for msg in turn.messages}
         repeated = {msg for msg, count in self._counts.items() if count > 1}
         wanted = named or cut or repeated
-        turns = self._turns_with({*wanted, *(self._beside(wanted) & cut)})
+        turns = self._turns_with({*wanted, *(self._sharing_a_turn(wanted) & cut)})
         faults = self.faults.lines
-        if named and any(turns[-1].messages.values()):  # a later fault did not cause the repeat
+        # If the last turn repeats a message, a fault after its start cannot be the cause.
+        if named and any(turns[-1].messages.values()):
             faults = [line for line in faults if line[0] <= turns[-1].start.t]
         shown = [_turn_line(turn, wanted) for turn in turns[-MOST_LINES:]] + faults[-MOST_LINES:]
         hidden = len(turns) + len(self.faults.lines) - len(shown)
         return format_lines(shown) + ([f"  and {hidden} more faults or turns"] if hidden else [])
 
-    def _beside(self, messages: Collection[str]) -> set[str]:
+    def _sharing_a_turn(self, messages: Collection[str]) -> set[str]:
         """Return all messages that shared a turn with one of these, including these."""
         return {msg for turn in self._turns_with(messages) for msg in turn.messages}
 

@@ -38,7 +38,7 @@ from crewlet.agents.models.openai import responses, wire
 from crewlet.agents.models.reply import Failed, Json, ModelError
 
 _APIS: Final = {wire.PATH: wire, responses.PATH: responses}
-_OPTIONS: Final = "stream_options"
+_STREAM_OPTIONS: Final = "stream_options"
 
 _MODEL_PACKAGES: Final = (
     "pydantic_ai.models.",
@@ -51,8 +51,8 @@ _MODEL_PACKAGES: Final = (
 class Watch:
     """Collects facts about one run's model requests that the framework does not report.
 
-    `reason` is the finish reason of the latest answer. `whole_reasons` are those that the company
-    file declares for the run's models.
+    `reason` is the finish reason of the latest answer. `whole_reasons` are non-standard finish
+    reasons that mean a complete answer. The company file declares them for the run's models.
     """
 
     def __init__(self) -> None:
@@ -116,8 +116,8 @@ def install() -> None:
     import openai
 
     clients: tuple[Any, Any] = openai.OpenAI, openai.AsyncOpenAI
-    for client, asking in zip(clients, (_wrap_request, _wrap_async_request), strict=True):
-        client.request = asking(client.request, openai.APIStatusError)
+    for client, wrap in zip(clients, (_wrap_request, _wrap_async_request), strict=True):
+        client.request = wrap(client.request, openai.APIStatusError)
         client._process_response = _wrap_process_response(client._process_response)
 
 
@@ -129,24 +129,24 @@ def _with_usage(options: Any) -> Any:
     body = options.json_data
     if _watch_of_caller() is None or options.url != wire.PATH or not isinstance(body, dict):
         return None
-    if not body.get("stream") or body.get(_OPTIONS):
+    if not body.get("stream") or body.get(_STREAM_OPTIONS):
         return None
     asked = copy.copy(options)
-    asked.json_data = body | {_OPTIONS: {"include_usage": True}}
+    asked.json_data = body | {_STREAM_OPTIONS: {"include_usage": True}}
     return asked
 
 
-def _wrap_request(request: Callable[..., Any], refusal: type[Exception]) -> Callable[..., Any]:
+def _wrap_request(request: Callable[..., Any], status_error: type[Exception]) -> Callable[..., Any]:
     """Wrap the client's `request`, so that a streamed answer includes its token counts.
 
-    `refusal` is the error for an HTTP status. If the server refuses the option, the request is sent
+    `status_error` is `openai.APIStatusError`. If the server refuses the option, the request is sent
     again without it.
     """
 
     @wraps(request)
     def ask(client: Any, cast_to: Any, options: Any, **more: Any) -> Any:
         if (asked := _with_usage(options)) is not None:
-            with _unless_option_is_refused(refusal):
+            with _unless_option_is_refused(status_error):
                 return request(client, cast_to, asked, **more)
         return request(client, cast_to, options, **more)
 
@@ -154,12 +154,12 @@ def _wrap_request(request: Callable[..., Any], refusal: type[Exception]) -> Call
 
 
 def _wrap_async_request(
-    request: Callable[..., Any], refusal: type[Exception]
+    request: Callable[..., Any], status_error: type[Exception]
 ) -> Callable[..., Any]:
     @wraps(request)
     async def ask(client: Any, cast_to: Any, options: Any, **more: Any) -> Any:
         if (asked := _with_usage(options)) is not None:
-            with _unless_option_is_refused(refusal):
+            with _unless_option_is_refused(status_error):
                 return await request(client, cast_to, asked, **more)
         return await request(client, cast_to, options, **more)
 
@@ -167,12 +167,12 @@ def _wrap_async_request(
 
 
 @contextmanager
-def _unless_option_is_refused(refusal: type[Exception]) -> Iterator[None]:
+def _unless_option_is_refused(status_error: type[Exception]) -> Iterator[None]:
     """Swallow a server's refusal of `stream_options`, so that the caller asks without it."""
     try:
         yield
-    except refusal as error:
-        if _OPTIONS not in str(error):
+    except status_error as error:
+        if _STREAM_OPTIONS not in str(error):
             raise
 
 
@@ -204,9 +204,10 @@ class _Answer:
         self._watch = watch
         self._events = EventReader()
         self._assembly = api.assembly(Listener())
-        self._arrival = ReceivedAnswer()
+        self._received = ReceivedAnswer()
         self._is_judged = False
-        self._is_hidden = False  # a router has put a good finish reason in place of a bad one
+        self._has_masked_reason = False
+        """A router reports a good `finish_reason`, although the model's own reason was bad."""
 
     def follow(self, response: Any, *, is_stream: bool) -> None:
         """Judge a plain response now, or hook into a stream to judge it at its end."""
@@ -214,7 +215,7 @@ class _Answer:
             response.iter_bytes = partial(self._chunks, response.iter_bytes)
             response.aiter_bytes = partial(self._chunks_async, response.aiter_bytes)
         elif response.is_closed:  # else the caller reads the body itself
-            self._note(answer := object_in(response.content))
+            self._record_event(answer := object_in(response.content))
             self._judge(answer)
 
     def _chunks(self, read: Callable[..., Iterator[bytes]], *size: Any) -> Iterator[bytes]:
@@ -232,7 +233,7 @@ class _Answer:
 
     def _feed(self, chunk: bytes) -> None:
         for event in self._events.feed(chunk):
-            self._note(event)
+            self._record_event(event)
             self._assembly.add(event)
             # Judge at the last event, because `openai` stops reading there. For a chat completion
             # that is `[DONE]` and not the finish reason, which comes before the token counts.
@@ -240,11 +241,11 @@ class _Answer:
             if is_last or event.get("type") == "done":
                 self._judge_stream()
 
-    def _note(self, event: Json) -> None:
-        self._arrival.add(event)
+    def _record_event(self, event: Json) -> None:
+        self._received.add(event)
         apply_declared(event, self._watch.whole_reasons)
         if is_known_as_bad(reason_in(event)) and (choices := event.get("choices")):
-            self._is_hidden = finish_of(choices[0].get("finish_reason")) == "whole"
+            self._has_masked_reason = finish_of(choices[0].get("finish_reason")) == "whole"
 
     def _end(self) -> None:
         self._feed(b"\n\n")  # completes a last event that lacks its blank line
@@ -255,7 +256,7 @@ class _Answer:
             return
         self._is_judged = True
         if not self._assembly.is_complete:
-            raise NoAnswer("broken", STREAM_ENDED, self._arrival.cut("broken"))
+            raise NoAnswer("broken", STREAM_ENDED, self._received.cut("broken"))
         self._judge(with_final_texts(self._assembly.whole()))
 
     def _judge(self, answer: Json) -> None:
@@ -266,8 +267,9 @@ class _Answer:
                 raise Failed(completion)
             return
         reason = completion.choices[0].finish_reason or ""
-        if finish_of(reason) == "broken" or self._is_hidden:
-            ending = self._arrival.cut("broken")
+        if finish_of(reason) == "broken" or self._has_masked_reason:
+            ending = self._received.cut("broken")
+            # If the server has sent token counts, the request's cost is known and is no estimate.
             ending = structs.replace(ending, is_cut=not ending.usage.input_tokens)
             check_last(reason, ending)
-        self._watch.add(reason, self._arrival)
+        self._watch.add(reason, self._received)

@@ -39,7 +39,7 @@ class Start(Struct, frozen=True):
 class UnfinishedTask(Struct, frozen=True, kw_only=True):
     """`how` is `gave_up`, `check_failed`, `unpushed`, `at_limit`, or `unread` for a person's note.
 
-    It has a `branch` if later work on that can mend it."""
+    `branch` is set if later work on that branch can resolve the failure, such as a push."""
 
     turn_id: str
     at: datetime
@@ -73,7 +73,7 @@ TALLIES: Final = StoreTable(UNFINISHED, "seat.{handle}", Tally, erasure="redact"
 STARTS: Final = StoreTable(
     replace(UNFINISHED, age_s=7 * 24 * 3600.0), "start.{handle}.{trace}", Start, erasure="delete"
 )
-"""What has started a task that goes on in a later turn."""
+"""What started each task that continues in a later turn, in case that turn ends badly."""
 
 
 def with_task(tally: Tally, new: UnfinishedTask) -> Tally:
@@ -94,7 +94,7 @@ def with_task(tally: Tally, new: UnfinishedTask) -> Tally:
     return Tally(tuple(named), tuple(counted[-MAX_COUNTED:]))
 
 
-def mended(tally: Tally, branch: str, how: How) -> Tally:
+def without_resolved(tally: Tally, branch: str, how: How) -> Tally:
     """Return the tally without the tasks on `branch` that ended in the way `how`."""
     named = tuple(one for one in tally.named if (one.branch, one.how) != (branch, how))
     return Tally(named, tally.counted)
@@ -113,7 +113,9 @@ class UnfinishedStore:
         await TALLIES.change(self._store, handle, lambda tally: with_task(tally, task), Tally())
 
     async def mend(self, handle: str, branch: str, how: How) -> None:
-        await TALLIES.change(self._store, handle, lambda tally: mended(tally, branch, how), Tally())
+        await TALLIES.change(
+            self._store, handle, lambda tally: without_resolved(tally, branch, how), Tally()
+        )
 
     async def erase_turns(self, handle: str, turns: Collection[str]) -> None:
         def without(tally: Tally) -> Tally:

@@ -41,14 +41,22 @@ It is 1, or, if the filing of another item woke that agent, one more than that i
 """
 
 BY_MACHINE: Final = "by_machine"
-"""In an event's metadata: a machine, an assistant or a guest wrote it, so it teaches nothing."""
+"""In an event's metadata: a machine, an assistant or a guest wrote the change.
+
+It does not count as a person's word. For example, agents learn nothing from it.
+"""
 
 COPIED: Final = "copied"
-"""In an event's metadata: its author has written it on a forge, which lacks the node's requests."""
+"""In an event's metadata: the author wrote it on a forge, and the node copied it to the tracker.
+
+The forge does not show the arguments of a tool call, so a yes from there does not approve one.
+"""
 
 NAMESAKE_OF: Final = "namesake_of"
-"""In an event's metadata: the agent whose handle is the author's login. Such a login may be in
-that agent's hands, so its comment never merges that agent's work."""
+"""In an event's metadata: the agent whose handle equals the author's login.
+
+That agent may control the login, so a comment from it never approves a merge of the agent's work.
+"""
 
 ASK_PERSON: Final = "tool:ask_person"
 """The author's name in the record of a question that the tool `ask_person` has posted.
@@ -65,14 +73,14 @@ UNCLAIMED: Final = "unclaimed"
 """These three are reasons for which a seat is woken, in `Change.to`."""
 
 COMMENT_NUMBER: Final = "comment_number"
-"""In a change's metadata: the comment that its text has."""
+"""In a change's metadata: the number of the comment that the change's text quotes."""
 PART: Final = "part"
 """In a change's metadata: the key of a part of the item that has closed."""
 PART_CLOSED: Final = "part.closed"
 """The event type of that change. It is only for the item's assignee, so no route matches it."""
 
 BEGINS: Final = "parts_begun"
-"""In a change's metadata: the keys of the parts that begin, because the item's plan has its yes."""
+"""In a change's metadata: the keys of the parts that begin, as the item's plan was approved."""
 
 RETAINED: Final = "record.retained"
 """The event type of a delivery that names a record which the publishing node could not apply."""

@@ -162,8 +162,8 @@ class Command:
         Only an error that the turn's content caused uses up an attempt.
         """
         reason = reason_of(f"cannot start {self.words[0]}: {raised(error).reason}")
-        if wrong := self.misconfigured():
-            return wrong
+        if misconfiguration := self.misconfigured():
+            return misconfiguration
         if not isinstance(error, OSError):
             return nak(reason)
         if error.errno in (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.ENOSPC):
@@ -279,16 +279,16 @@ class CommandHandler:
             return child
         if child.exit_code in (0, process.EX_TEMPFAIL, process.EX_UNAVAILABLE):
             return _outcome(child, file)
-        if wrong := command.misconfigured():  # such as `python` with a missing script
-            return wrong
+        if misconfiguration := command.misconfigured():  # such as `python` with a missing script
+            return misconfiguration
         if len(tail := list(child.stderr.tail)[-LOGGED_TAIL:]) > 1:
             _warn(turn, "handler_failed", exit_code=child.exit_code, exception="\n".join(tail))
-        if doors := _closed_doors(turn, "\n".join(tail)):
-            return nak(f"{exit_reason(child)}; {doors}")
+        if denials := _sandbox_denials(turn, "\n".join(tail)):
+            return nak(f"{exit_reason(child)}; {denials}")
         return _outcome(child, file)
 
     async def _run_watched(
-        self, turn: Turn, launch: Launch, private: Path
+        self, turn: Turn, launch: Launch, temp_dir: Path
     ) -> ChildProcess | Outcome:
         """Run the process. In a workspace, it is ended if it fills the disk."""
         timeout_s = allowed_s(turn, self._timeout_s)
@@ -296,19 +296,20 @@ class CommandHandler:
             return await self._command.run(turn, launch, timeout_s)
         from crewlet.agents.stops.runaway import watched  # most have no workspace
 
-        async with watched(job_of(turn), private, workspace.cache, ends_turn=True) as command:
-            child = await self._command.run(turn, launch, timeout_s, command.stop)
-        return nak(command.note) if command.note else child
+        async with watched(job_of(turn), temp_dir, workspace.cache, ends_turn=True) as watchdog:
+            child = await self._command.run(turn, launch, timeout_s, watchdog.stop)
+        return nak(watchdog.note) if watchdog.note else child
 
 
-def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
+def _in_workspace(turn: Turn, launch: Launch, temp_dir: Path) -> Launch:
     """Move a command into the turn's workspace and sandbox, if it has them.
 
-    Its script still comes from the company's folder, never from the repository. `private` is the
+    Its script still comes from the company's folder, never from the repository. `temp_dir` is the
     turn's temporary folder, which has the outcome file.
     """
     workspace = open_workspace(turn)
     spec = spec_of(turn)
+    # `is_closed`: the seat's commands run in a sandbox, even without a checkout.
     if workspace is None and (spec is None or not spec.is_closed):
         return launch
     words = list(launch.argv)
@@ -316,15 +317,15 @@ def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
         words[at] = str(launch.folder / words[at])
     files = [Path(word) for word in (words[0], words[at]) if word.startswith("/")]
     variables = {**launch.variables, **(workspace.env if workspace else {})}
-    folder = workspace.path if workspace else _own_folder(turn) or private
-    writable = [private, folder]
+    folder = workspace.path if workspace else _own_folder(turn) or temp_dir
+    writable = [temp_dir, folder]
     if spec is not None and spec.is_closed:
         from crewlet.agents.workspaces.sandbox.own_home import (
             with_own_home,  # most have no workspace
         )
 
         cache = workspace.cache if workspace else None
-        variables = with_own_home(variables, spec, private, cache)
+        variables = with_own_home(variables, spec, temp_dir, cache)
         writable += filter(None, [cache])
     words = sandboxed(
         words, turn=turn, writable=writable, readable=files, variables=variables, folder=folder
@@ -349,7 +350,7 @@ def _own_folder(turn: Turn) -> Path | None:
     return folder
 
 
-def _closed_doors(turn: Turn, stderr: str) -> str:
+def _sandbox_denials(turn: Turn, stderr: str) -> str:
     """Say what the sandbox has denied the command, and which key allows it. May be ''."""
     if (job := job_of(turn)).gateway is None:
         return ""

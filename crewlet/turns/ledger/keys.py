@@ -14,7 +14,7 @@ from msgspec import Struct
 from actors.delivery import Fence
 
 FILTER_BITS: Final = 2**23
-"""One MiB for all seats of a node. After a million keys, one new key in nine is read in vain."""
+"""One MiB for all seats of a node. At a million keys, a ninth of new keys are false positives."""
 
 LIST_AFTER: Final = 3
 """The number of finished turns under one seat lease after which the seat's keys are listed.
@@ -28,8 +28,8 @@ class _LeaseKeys(Struct):
     """What is known about one seat during one lease, which `fence` identifies."""
 
     fence: Fence
-    completions: int = 0
-    listed: bool = False
+    completions: int = 0  # finished turns
+    listed: bool = False  # the filter has all stored keys of the seat
 
 
 class LedgerKeys:
@@ -40,7 +40,7 @@ class LedgerKeys:
     """
 
     def __init__(self) -> None:
-        self._tenures: dict[str, _LeaseKeys] = {}
+        self._leases: dict[str, _LeaseKeys] = {}
 
     @cached_property
     def _bits(self) -> bytearray:
@@ -54,25 +54,25 @@ class LedgerKeys:
 
     def is_free(self, seat: str, key: str, fence: Fence | None) -> bool:
         """Whether the key certainly has no row."""
-        tenure = self._tenures.get(seat)
-        if tenure is None or not tenure.listed or tenure.fence != fence:
+        lease = self._leases.get(seat)
+        if lease is None or not lease.listed or lease.fence != fence:
             return False
         at, bit = _bit_of(key)
         return not self._bits[at] & bit
 
     def completed(self, seat: str, fence: Fence) -> bool:
-        """Count a completion. Return whether the seat's keys should be listed now."""
-        tenure = self._tenures.get(seat)
-        if tenure is None or tenure.fence != fence:
-            tenure = self._tenures[seat] = _LeaseKeys(fence)
-        tenure.completions += 1
-        return tenure.completions == LIST_AFTER
+        """Count a finished turn. Return whether the seat's keys should be listed now."""
+        lease = self._leases.get(seat)
+        if lease is None or lease.fence != fence:
+            lease = self._leases[seat] = _LeaseKeys(fence)
+        lease.completions += 1
+        return lease.completions == LIST_AFTER
 
     def listed(self, seat: str, fence: Fence, keys: Iterable[str]) -> None:
         """Add all stored keys of the seat, which were listed under the lease `fence`."""
         self.add(keys)
-        if (tenure := self._tenures[seat]).fence == fence:
-            tenure.listed = True
+        if (lease := self._leases[seat]).fence == fence:
+            lease.listed = True
 
 
 def _bit_of(key: str) -> tuple[int, int]:

@@ -66,7 +66,9 @@ class WaitingRuns:
         self.cache = StepCache()
         self.owns: Callable[[str], bool] = lambda handle: False
         """Whether this node is sure that it has the seat now."""
-        self.chore = Chore("waits", self._look_again, lambda: RETRY_S if self._to_look else None)
+        self.chore = Chore(
+            "waits", self._check_scheduled, lambda: RETRY_S if self._to_check else None
+        )
         self._store = store
         self._runs = RunStore(store)
         self._active = active
@@ -74,20 +76,21 @@ class WaitingRuns:
         self._queue = queue
         self._ledger = ledger
         self._clock = clock
-        self._lacking: dict[_RunKey, list[set[str]]] = {}  # for each wait, its missing rows
+        self._missing_rows: dict[_RunKey, list[set[str]]] = {}
+        """For each wait of a run, the keys of the step rows that have not been seen yet."""
         self._unrecorded: set[_RunKey] = set()
         """The runs whose turn may not be in the ledger yet.
 
         Such a turn may be delivered again. If its run ended too, the handler would be called twice.
         """
-        self._to_look: dict[_RunKey, None] = {}  # an ordered set of the runs that `chore` checks
-        self._to_sweep: set[str] = set()  # handles
+        self._to_check: dict[_RunKey, None] = {}  # an ordered set of the runs for `chore`
+        self._to_sweep: set[str] = set()  # the seats whose ended runs `chore` cleans up
         self._locks: WeakValueDictionary[_RunKey, asyncio.Lock] = WeakValueDictionary()
 
     def waits_of(self, run: Run) -> list[Wait]:
         """Return what the run still waits for."""
-        lacking = self._lacking.get((run.handle, run.run_id)) or _all_keys(run)
-        return [*map(still_open, run.waits, lacking, strict=True)]
+        missing = self._missing_rows.get((run.handle, run.run_id)) or _awaited_rows(run)
+        return [*map(still_open, run.waits, missing, strict=True)]
 
     # -- the turn that waits ------------------------------------------------------------
 
@@ -121,17 +124,17 @@ class WaitingRuns:
             except Conflict as error:
                 raise StoreUnavailable(f"run {run.run_id} changed meanwhile; try again") from error
             self._unrecorded.add(key)
-            self._lacking[key] = _all_keys(run)
+            self._missing_rows[key] = _awaited_rows(run)
             return self._active.remember(stored), before.run if before else None
 
     async def recorded(self, run: Run) -> None:
-        """Let the run end, now if a row has come since the handler looked."""
+        """Allow the run to end, as its turn is in the ledger. End it now if its wait is over."""
         self._unrecorded.discard((run.handle, run.run_id))
         await self._try((run.handle, run.run_id), reads=True)
 
     def maybe_recorded(self, run: Run) -> None:
         """Let the run end only once the ledger shows that the write of its turn has succeeded."""
-        self._look_later((run.handle, run.run_id))
+        self._schedule_check((run.handle, run.run_id))
 
     async def before_turn(self, handle: str, message: str) -> None:
         """Withdraw the run of an earlier attempt at this message. Raises StoreUnavailable."""
@@ -152,8 +155,8 @@ class WaitingRuns:
         """Adopt a run of a newly acquired seat. Its rows are looked for in the background."""
         origin = run.origin
         message = origin.triggers[-1]
-        row = (await self._ledger.worked(run.handle, [message])).get(message)
-        if row is None:
+        recorded_turn = (await self._ledger.worked(run.handle, [message])).get(message)
+        if recorded_turn is None:
             # The last owner has opened the run, but has not recorded its turn. It may still be
             # alive, find that it has lost the seat, and withdraw the run. This write races with
             # that: if it comes first, the withdrawal fails and the run stays. If not, the run is
@@ -163,17 +166,17 @@ class WaitingRuns:
             except NoRun, IllegalInput:
                 return
             await self._finisher.record_triggers(run)
-        elif (row.turn_id, row.node) != (origin.turn_id, origin.node):
+        elif (recorded_turn.turn_id, recorded_turn.node) != (origin.turn_id, origin.node):
             await self.withdraw(run, "its turn had lost the seat")
             return
         key = (run.handle, run.run_id)
         self._unrecorded.discard(key)
-        self._lacking[key] = _all_keys(run)
-        self._look_later(key)
+        self._missing_rows[key] = _awaited_rows(run)
+        self._schedule_check(key)
 
     def forget(self, run: Run) -> None:
         """Drop what this node keeps about a run that has ended in another way."""
-        self._lacking.pop((run.handle, run.run_id), None)
+        self._missing_rows.pop((run.handle, run.run_id), None)
         self._unrecorded.discard((run.handle, run.run_id))
 
     # -- what ends a run ----------------------------------------------------------------
@@ -194,39 +197,39 @@ class WaitingRuns:
         """End the task's runs that lacked only the row with this key. For the seat's owner."""
         for run in self._active.of_message(handle, task):
             key = (handle, run.run_id)
-            for lacking in self._lacking.get(key, ()):
-                lacking.discard(row)
+            for missing in self._missing_rows.get(key, ()):
+                missing.discard(row)
             if run.waits:
                 await self._try(key, reads=False)
 
     def on_due(self, run: Run) -> bool:
-        """Have a run ended whose time has come. Return False if another node may have its seat."""
+        """Schedule the end of a run that is due. Return False if another node may have its seat."""
         if is_own := self.owns(run.handle):
             self.end_soon(run)
         return is_own
 
     def end_soon(self, run: Run) -> None:
-        """Have the run ended, even if the clock has been set back since it was due."""
-        for lacking in self._lacking.get((run.handle, run.run_id), ()):
-            lacking.clear()
-        self._look_later((run.handle, run.run_id))
+        """Schedule the run's end, even if the clock has been set back since it was due."""
+        for missing in self._missing_rows.get((run.handle, run.run_id), ()):
+            missing.clear()
+        self._schedule_check((run.handle, run.run_id))
 
-    def _look_later(self, key: _RunKey) -> None:
-        self._to_look[key] = None
+    def _schedule_check(self, key: _RunKey) -> None:
+        self._to_check[key] = None
         self.chore.wake.set()
 
-    async def _look_again(self) -> None:
-        keys, self._to_look = list(self._to_look), {}
+    async def _check_scheduled(self) -> None:
+        keys, self._to_check = list(self._to_check), {}
 
-        async def look(key: _RunKey) -> None:
+        async def check(key: _RunKey) -> None:
             await self._try(key, reads=True)
 
-        await for_each(look, keys)
+        await for_each(check, keys)
         while self._to_sweep:
             await self._finisher.sweep(self._to_sweep.pop())
 
     async def _try(self, key: _RunKey, *, reads: bool) -> None:
-        """End the run if it can go on. After a failure, the chore tries again.
+        """End the run if its wait is over. After a failure, the chore tries again.
 
         With `reads`, the store is searched for the missing rows. Otherwise only those count that
         `look` has been told of.
@@ -234,38 +237,39 @@ class WaitingRuns:
         try:
             async with self._lock(key):
                 stored = self._active.get(*key)
-                if stored is not None and await self._can_go_on(stored.run, reads=reads):
+                if stored is not None and await self._is_wait_over(stored.run, reads=reads):
                     await self._wake(stored)
         except _OUTAGES as error:
             log.log(level_of(error), "wait_not_ended", seat=key[0], run=key[1], error=str(error))
-            if not self._to_look:
+            if not self._to_check:
                 asyncio.get_running_loop().call_later(RETRY_S, self.chore.wake.set)
-            self._to_look[key] = None
+            self._to_check[key] = None
 
-    async def _can_go_on(self, run: Run, *, reads: bool) -> bool:
+    async def _is_wait_over(self, run: Run, *, reads: bool) -> bool:
         key = (run.handle, run.run_id)
         if key in self._unrecorded:
             if not reads:
                 return False
             if not await self._ledger.has(run.handle, run.origin.triggers[-1]):
-                self._to_look[key] = None
+                self._to_check[key] = None
                 return False
             self._unrecorded.discard(key)
-        lacking = self._lacking.get(key, [])
+        missing = self._missing_rows.get(key, [])
 
-        async def read(keys: set[str]) -> None:
-            keys -= await stored_among(self._store, sorted(keys))
+        async def remove_stored(row_keys: set[str]) -> None:
+            row_keys -= await stored_among(self._store, sorted(row_keys))
 
-        # An empty set in `lacking` is a wait that has all its rows.
-        if _is_due(run, self._clock.now()) or not all(lacking):
+        # An empty set in `missing` is a wait that has all its rows.
+        if _is_due(run, self._clock.now()) or not all(missing):
             return True
         if reads:
+            # A sleep ends only by its time, so the store is not read for it.
             sleeps = {one.keys[0] for one in run.waits if one.wait.kind == "sleep"}
-            await for_each(read, [keys for keys in lacking if sleeps.isdisjoint(keys)])
-        return not all(lacking)
+            await for_each(remove_stored, [keys for keys in missing if sleeps.isdisjoint(keys)])
+        return not all(missing)
 
     async def _wake(self, stored: StoredRun) -> None:
-        """Put the run's end into the inbox, and then mark the row. A repeat has the same id."""
+        """Put the run's end into the inbox, and then store it. A repeat has the same id."""
         run = stored.run
         event = notices.ended_event(run, RunNotice(_end_id(run), self._clock.now(), ""))
         try:
@@ -294,7 +298,7 @@ class WaitingRuns:
         return self._locks.setdefault(key, asyncio.Lock())
 
 
-def _all_keys(run: Run) -> list[set[str]]:
+def _awaited_rows(run: Run) -> list[set[str]]:
     return [set(one.keys) for one in run.waits]
 
 

@@ -40,6 +40,8 @@ class ConversationLog:
     seat, and StoreUnavailable in an outage. That error is kept in `failure`, and every later write
     raises it again, because the state in memory may then differ from the stored one.
 
+    `for_model` is true if a model reads the log, and not only a handler's own code.
+
     `accepted` is called before each write that shows that a model has begun to work on the turn,
     such as its first answer.
     """
@@ -53,7 +55,7 @@ class ConversationLog:
         self.failure: Fenced | StoreUnavailable | None = None
         self._store: StoredLog | None = None
         self._memory_id = secrets.token_hex(12)
-        self._reviews = 0  # the number of open `drafting` blocks
+        self._drafting_depth = 0  # the number of open `drafting` blocks
         self._last = 0
         self._start = 0
         self._staged: list[Row] = []
@@ -140,6 +142,7 @@ class ConversationLog:
         """Note that a request failed, so that later turns do not repeat what may have caused it.
 
         `blocked` is for a guardrail, which may object to any text of the turn."""
+        # The first three kinds of failure are not caused by the conversation's text.
         if kind not in ("outage", "setup", "broken", self.state.refused):
             await self.write(Note(key=REFUSED, text=kind))
 
@@ -155,7 +158,7 @@ class ConversationLog:
         """End the turn, unless it has ended. `answer` is None if it was stopped or abandoned."""
         if self.state.end is not None:
             return
-        if not self._reviews:
+        if not self._drafting_depth:
             end = End(
                 answer=answer, work=work, verdict=verdict, work_failed=failed, short_work=short_work
             )
@@ -169,11 +172,11 @@ class ConversationLog:
 
         Meanwhile `end` only notes the answer as a draft, and a further message withdraws that.
         """
-        self._reviews += 1
+        self._drafting_depth += 1
         try:
             yield
         finally:
-            self._reviews -= 1
+            self._drafting_depth -= 1
 
     async def open(
         self,
@@ -212,8 +215,10 @@ class ConversationLog:
         continues = state.continues(turn_id, event_ids)
         # No model has accepted or refused a request of the current turn yet.
         is_unread = self._for_model and not (state.is_accepted or state.refused)
-        others = [id for id in state.event_ids if id not in event_ids]
-        if (continues or is_unread) and await self._has_ended(others, has_cancelled):
+        other_event_ids = [id for id in state.event_ids if id not in event_ids]
+        if (continues or is_unread) and await self._has_cancelled_task(
+            other_event_ids, has_cancelled
+        ):
             # The current turn has a cancelled task. If no model has read that turn, its own start
             # row is repeated, which takes the task's text out of the conversation.
             await self.stage(state.start if is_unread and state.start else start_row(state, now))
@@ -234,13 +239,15 @@ class ConversationLog:
         lacking = (one for one in writes if one.position not in self.state.writes)
         return structs.replace(row, writes=tuple(lacking))
 
-    async def _has_ended(self, messages: Sequence[str], has_cancelled: HasCancelled | None) -> bool:
-        """Whether the log's current turn is unfinished, and one of these tasks is cancelled."""
+    async def _has_cancelled_task(
+        self, event_ids: Sequence[str], has_cancelled: HasCancelled | None
+    ) -> bool:
+        """Whether the current turn is unfinished, and one of the events is a cancelled task."""
         start = self.state.start
         if start is None or self.state.end is not None or has_cancelled is None:
             return False
         with self.guarded():
-            return await has_cancelled(messages, start.at)
+            return await has_cancelled(event_ids, start.at)
 
     @contextmanager
     def guarded(self) -> Iterator[None]:
@@ -255,14 +262,14 @@ class ConversationLog:
 
     async def write(self, row: Row) -> int:
         """Append a row and return its position."""
-        return await self._shielded((row,))
+        return await self._write_shielded((row,))
 
     async def flush(self) -> None:
         """Store the staged rows, if there are any."""
         if self._staged:
-            await self._shielded(())
+            await self._write_shielded(())
 
-    async def _shielded(self, rows: tuple[Row, ...]) -> int:
+    async def _write_shielded(self, rows: tuple[Row, ...]) -> int:
         # Write in a task that the caller's cancellation does not reach. A cancelled write might
         # still be stored, and the positions in memory would then be wrong.
         writing = asyncio.create_task(self._write(rows))

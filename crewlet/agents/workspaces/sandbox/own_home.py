@@ -14,10 +14,10 @@ from typing import Final
 from crewlet.agents.workspaces.sandbox.toolchains import tool_variables
 from crewlet.company.sections.workspace import WorkspaceSpec
 
-_OF_THE_USERS_HOME: Final = tuple(
+_XDG_HOME_VARIABLES: Final = tuple(
     f"XDG_{kind}_HOME" for kind in ("CACHE", "CONFIG", "DATA", "STATE")
 )
-_SHARED_BY_TOOLS: Final = (".cache", ".config")
+_WRITABLE_FOLDERS: Final = (".cache", ".config")
 
 
 def with_own_home(
@@ -43,7 +43,7 @@ def with_own_home(
     # Python finds the packages of `pip install --user` through HOME, which is replaced here.
     if not spec.wrapper and Path(site.getusersitepackages()).is_dir():
         tools["PYTHONUSERBASE"] = site.getuserbase()
-    kept = {name: value for name, value in inherited.items() if name not in _OF_THE_USERS_HOME}
+    kept = {name: value for name, value in inherited.items() if name not in _XDG_HOME_VARIABLES}
     return {**kept, **tools, "HOME": str(home)}
 
 
@@ -55,9 +55,9 @@ def _listed_in_home(entries: Iterable[str]) -> Iterator[Path]:
     """
     user = _users_home()
     left = [Path(os.path.normpath(os.path.expanduser(one))) for one in entries]  # noqa: PTH111
-    linked_by_entry = (user, *(user / name for name in _SHARED_BY_TOOLS))
+    folders_to_expand = (user, *(user / name for name in _WRITABLE_FOLDERS))
     while left:
-        if (path := left.pop()) in linked_by_entry:
+        if (path := left.pop()) in folders_to_expand:
             with suppress(OSError):
                 left += path.iterdir()
         elif path.is_relative_to(user):

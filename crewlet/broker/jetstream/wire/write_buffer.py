@@ -13,7 +13,7 @@ from nats.aio.client import Client
 from actors.ports import Unavailable
 from crewlet.broker.jetstream.wire.dial import PENDING_BYTES
 
-ROOM_BYTES: Final = 64 * 1024
+HIGH_WATER_BYTES: Final = 64 * 1024
 """Unsent bytes in the socket above which writing waits: asyncio's high-water mark."""
 
 
@@ -73,15 +73,15 @@ def write_or_wait(client: Client) -> None:
     withdrawn."""
     if not client.is_connected or not client._pending:
         return
-    if _has_room(client):
+    if _is_below_high_water(client):
         write(client)
     elif client._flush_queue is not None and client._flush_queue.empty():
         client._flush_queue.put_nowait(asyncio.get_running_loop().create_future())
 
 
-def _has_room(client: Client) -> bool:
+def _is_below_high_water(client: Client) -> bool:
     unsent = _unsent(client)
-    return unsent is not None and unsent < ROOM_BYTES
+    return unsent is not None and unsent < HIGH_WATER_BYTES
 
 
 def _unsent(client: Client) -> int | None:

@@ -2,6 +2,10 @@
 
 The node copies what happens on an issue or a pull request to its item, and that wakes the seat. The
 forge's own event would wake it a second time. Events of another repository are dropped too.
+
+Two events of the tracker may need no turn either. If an item is unblocked because its blocker was
+dropped, a person is asked first. If an item is reopened, the node may resume its closed pull
+request by itself.
 """
 
 from typing import Final
@@ -29,27 +33,33 @@ _HAND_OVER_EVENTS: Final = (
 
 
 async def skip_events(forges: Forges, work: PendingTurn, address: Address) -> None:
-    """Remove such events from a turn's messages. Raises CrewletError."""
+    """Remove from a turn's messages those that must start no turn. Raises CrewletError."""
     seat = work.seat
     for message in work.messages:
         event = event_of(message)
         if event.type != types.EXTERNAL_NOTIFICATION:
             continue
-        found = event.value("notification", Notification, None)
+        notification = event.value("notification", Notification, None)
+        if notification is None:
+            continue
         why = ""
-        if found is not None and found.source == address.vendor:
-            why = await _why_skipped(forges, found, seat, address)
-        elif found is not None and (found.source, found.event_type) == (TRACKER, "item.unblocked"):
-            why = await ask_if_dropped(forges.host, seat.handle, found.metadata["key"], event)
-        elif found is not None and found.source == TRACKER:
-            why = await resume(forges, work, found)
+        if notification.source == address.vendor:
+            why = await _why_skipped(forges, notification, seat, address)
+        elif (notification.source, notification.event_type) == (TRACKER, "item.unblocked"):
+            why = await ask_if_dropped(
+                forges.host, seat.handle, notification.metadata["key"], event
+            )
+        elif notification.source == TRACKER:
+            why = await resume(forges, work, notification)
         if why:
             await skip_message(forges.host, work, message, why)
 
 
-async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address: Address) -> str:
+async def _why_skipped(
+    forges: Forges, notification: Notification, seat: Seat, address: Address
+) -> str:
     """Return why this event of the forge starts no turn, or '' if it may."""
-    facts = found.metadata
+    facts = notification.metadata
     repo = str(facts.get("repo", ""))
     if not isinstance(number := facts.get("number"), int):
         return ""
@@ -58,13 +68,13 @@ async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address:
         remedy = f"Add a role whose `workspace.repo` is {repo}, and send its events there."
         why = f"{repo}#{number} started no turn, because {seat.handle} works on {address.name}."
         await ForgeTracker(forges.host).tell_person(
-            seat.handle, f"{found.source}:{repo}", title, why, remedy
+            seat.handle, f"{notification.source}:{repo}", title, why, remedy
         )
         return why
     assignees = [str(one).casefold() for one in facts.get("assignees", ())]
-    is_assigned = seat.account(f"{found.source}_login").casefold() in assignees
-    is_handed_over = found.event_type in _HAND_OVER_EVENTS or (
-        is_assigned and found.event_type in ("issues.opened", "issues.edited")
+    is_assigned = seat.account(f"{notification.source}_login").casefold() in assignees
+    is_handed_over = notification.event_type in _HAND_OVER_EVENTS or (
+        is_assigned and notification.event_type in ("issues.opened", "issues.edited")
     )
     is_own_branch = str(facts.get("head", "")).startswith(f"crewlet/{seat.handle}/")
     item = await ForgeTracker(forges.host).item(

@@ -46,12 +46,14 @@ def heading(report: CompanyReport) -> str:
 def sections(report: CompanyReport) -> dict[str, list[Line]]:
     """Return the lines of each section by its title, leaving out empty sections.
 
-    Alarms are in `stuck` too, without a key. They are shown only under "Needs you".
+    `report.stuck` has the items that wait. One that `moves` waits only for work that goes on by
+    itself, so it is listed as "Waiting". The rows without a key are alarms, which are shown only
+    under "Needs you".
     """
     waits = [row for row in report.stuck if row.key]
-    listed = {row.commit for row in report.done}
-    unlisted = [one for one in report.merges if one.commit not in listed]
-    merges = [_merge(one) for one in unlisted if not one.undone]
+    item_commits = {row.commit for row in report.done}  # these merges are shown with their item
+    other_merges = [one for one in report.merges if one.commit not in item_commits]
+    merges = [_merge(one) for one in other_merges if not one.undone]
     undone = [_closed(row) for row in report.done if row.verdict == "undone"]
     closed = [row for row in report.done if row.verdict != "undone"]
     found = {
@@ -61,7 +63,7 @@ def sections(report: CompanyReport) -> dict[str, list[Line]]:
         "Waiting": [_item(row.key, row.title, row.text) for row in waits if row.moves],
         "Working": [_item(row.key, row.title, row.text) for row in report.working],
         "Done": [_closed(row) for row in closed if row.state == "done"] + merges,
-        "Undone": undone + [_merge(one) for one in unlisted if one.undone],
+        "Undone": undone + [_merge(one) for one in other_merges if one.undone],
         "Dropped": [_closed(row) for row in closed if row.state != "done"],
         "Answers": [_answer(one) for one in report.answers],
         "Cost": [] if report.cost_usd is None else [Line("", _cost(report, report.cost_usd))],
@@ -80,6 +82,7 @@ def _needs(rows: Sequence[Need]) -> Iterator[Line]:
     schedule could fill the whole report.
     """
     dead = [row for row in rows if row.kind == "failed" and row.item is None]
+    # The report reads at most FAILED_SHOWN failed messages, so there may be more.
     is_cut = sum(row.kind == "failed" for row in rows) >= FAILED_SHOWN
     for row in rows:
         alike = [one for one in dead if one.handle == row.handle] if row in dead else []
@@ -96,7 +99,8 @@ def need_line(row: Need) -> Line:
     what = _what_waits(row)
     if row.item is None:
         publication = publication_of(row.tool, row.arguments)
-        is_merge = publication is not None and not publication.tree  # only its branch names it
+        # Only a push has a `tree`. A merge without an item has no title, so its branch is shown.
+        is_merge = publication is not None and not publication.tree
         branch = f"{short(publication.branch)}: " if publication and is_merge else ""
         return Line(row.handle, branch + what, row.command)
     title = short(row.item["title"], MAX_TITLE_CHARS)

@@ -24,7 +24,7 @@ from crewlet.turns.running import waker_of
 
 async def record_ending(host: Host, ending: Ending) -> None:
     """Store the turn if it has ended badly and no person would hear of it. Runs after each turn."""
-    if ending.state.safety_stop:
+    if ending.state.safety_stop:  # the model's vendor has stopped the conversation as unsafe
         from crewlet.features.landing.stalls.safety_stops import (
             ask_on_item,  # it imports the tracker
         )
@@ -56,19 +56,19 @@ async def _record_without_item(host: Host, ending: Ending) -> None:
         await store.mend(handle, state.branch.name, "unpushed")
     # A later turn or check of this task may end badly, and must then name what started it.
     may_go_on = ending.goes_on or state.verdict in ("passed", "failed")
-    if may_go_on and (start := _origin_in_turn(host, ending.turn)):
+    if may_go_on and (start := _start_in_turn(host, ending.turn)):
         await store.keep_start(handle, ending.events[0].trace, start)
 
 
 async def _classify_ending(host: Host, ending: Ending) -> How | None:
     """Collect the facts for `endings.unfinished_kind`, and return its result."""
     at_limit = _is_at_limit(ending)
-    is_suspect = at_limit or ending.state.work_failed  # most turns need no further read
+    may_be_unfinished = at_limit or ending.state.work_failed  # most turns need no further read
     spec = host.company().workspaces.get(ending.turn.seat.handle)
     return endings.unfinished_kind(
         ending,
         at_limit=at_limit,
-        is_told=is_suspect and await _sender_reads_answer(host, ending),
+        is_told=may_be_unfinished and await _sender_reads_answer(host, ending),
         may_push=spec is None or spec.pushes != (),
     )
 
@@ -79,21 +79,22 @@ async def _store_unfinished(host: Host, ending: Ending, how: How) -> None:
         turn_id=ending.turn.turn_id,
         at=host.clock.now(),
         how=how,
-        start=await _task_origin(host, ending),
+        start=await _start_of_task(host, ending),
         reason=endings.reason_for(ending, how),
         branch=branch.name if branch and how in endings.ABOUT_BRANCH else "",
     )
     await UnfinishedStore(host.store).add(ending.turn.seat.handle, task)
 
 
-def _origin_in_turn(host: Host, turn: Turn) -> Start | None:
+def _start_in_turn(host: Host, turn: Turn) -> Start | None:
+    """Return what started the task, or None if this turn only continues an earlier one."""
     return endings.start_of(turn, waker_of(turn, host.company()))
 
 
-async def _task_origin(host: Host, ending: Ending) -> Start:
+async def _start_of_task(host: Host, ending: Ending) -> Start:
     """Return what started the task: this turn's own event, or what an earlier turn has stored."""
     turn = ending.turn
-    if start := _origin_in_turn(host, turn):
+    if start := _start_in_turn(host, turn):
         return start
     store = UnfinishedStore(host.store)
     return await store.start_of(turn.seat.handle, ending.events[0].trace, conversation_in(turn))

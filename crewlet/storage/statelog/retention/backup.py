@@ -106,10 +106,10 @@ def make_folder(folder: Path) -> None:
 async def copy_of(keeper: LogKeeper, folder: Path) -> tuple[BackedUpLog, str]:
     """Copy a running log's rows into `folder`. Raises UnusableFile if the copy is damaged.
 
-    Return the manifest's entry, and why the rows do not fit the log, or '' if they do.
+    Return the manifest's entry, and why the rows do not match the broker's log, or '' if they do.
     """
     name = keeper.replica.domain.name
-    own = keeper.position()
+    status = keeper.position()
     path = file_of(folder, name)
     try:
         at = await keeper.replica.snapshot(path)
@@ -128,7 +128,8 @@ async def copy_of(keeper: LogKeeper, folder: Path) -> tuple[BackedUpLog, str]:
         bytes=path.stat().st_size,
         sha256=await keeper.scratch.run(files.sha256, path),
     )
-    return entry, own.error if own.finding else ""
+    # A `finding`, such as `trimmed`, says that this node's rows no longer match the broker's log.
+    return entry, status.error if status.finding else ""
 
 
 def days_in(data: Path) -> list[Path]:

@@ -1,5 +1,8 @@
 """Cases for a batch that is stopped during its linger or between two partitions.
 
+A reader that has a message lingers for more. It then calls its handler once for each partition: the
+messages with one key. The cases' names call the collected batch a drain.
+
 The numbers of a case are the lines of tests/contract.md that it checks. A message's headroom is the
 number of deliveries that it has left: 24 on its first delivery.
 """
@@ -55,9 +58,9 @@ async def stop_cancels_a_lingering_drain(bench: Bench) -> None:
     """The handler is not called, and the messages are requeued before `stop` returns."""
     box, reader = await _lingering_reader(bench)
     await box.queue.stop()
-    heir = await _peer_reads(box, "a")
+    successor = await _peer_reads(box, "a")
     assert reader.batches == []
-    assert heir.headrooms("a") == [23]
+    assert successor.headrooms("a") == [23]
 
 
 @CASES.case(72, 83)
@@ -65,9 +68,9 @@ async def pause_during_linger_retains(bench: Bench) -> None:
     """A pause does not flush the batch: all of it is requeued."""
     box, reader = await _lingering_reader(bench)
     await box.queue.pause_delivery()
-    heir = await _peer_reads(box, "a")
+    successor = await _peer_reads(box, "a")
     assert reader.batches == []
-    assert heir.headrooms("a") == [23]
+    assert successor.headrooms("a") == [23]
 
 
 @CASES.case(83, 136)
@@ -90,9 +93,9 @@ async def detach_during_linger_gives_the_drain_back(bench: Bench) -> None:
     """When `detach` returns, a peer gets the messages at once."""
     box, reader = await _lingering_reader(bench)
     assert await box.queue.detach(*box.pair) is True
-    heir = await _peer_reads(box, "a")
+    successor = await _peer_reads(box, "a")
     assert reader.batches == []
-    assert heir.headrooms("a") == [23]
+    assert successor.headrooms("a") == [23]
 
 
 @CASES.case(65, 83)
@@ -110,9 +113,9 @@ async def a_deferral_stops_the_rest(bench: Bench) -> None:
     reader = Reader({"a": [Defer("not mine", retry_after_s=3600.0)]})
     box = await _three_partitions(bench, reader)
     reader.release("a")
-    heir = await _peer_reads(box, "a", "b", "c")
+    successor = await _peer_reads(box, "a", "b", "c")
     assert reader.batches == [["a"]]
-    assert [heir.headrooms(name) for name in "abc"] == [[23], [23], [23]]
+    assert [successor.headrooms(name) for name in "abc"] == [[23], [23], [23]]
 
 
 @CASES.case(84, 136)
@@ -139,9 +142,9 @@ async def a_pause_between_partitions_stops_the_rest(bench: Bench) -> None:
     await box.queue.pause_delivery()
     reader.release("a")
     assert await box.queue.wait_for_handlers(10.0) == 0
-    heir = await _peer_reads(box, "b", "c")
+    successor = await _peer_reads(box, "b", "c")
     assert reader.batches == [["a"]]
-    assert (heir.headrooms("b"), heir.headrooms("c")) == ([23], [23])
+    assert (successor.headrooms("b"), successor.headrooms("c")) == ([23], [23])
 
 
 @CASES.case(67, 84)
@@ -151,13 +154,13 @@ async def a_detach_between_partitions_stops_the_rest(bench: Bench) -> None:
     box = await _three_partitions(bench, reader)
     assert await box.queue.detach(*box.pair) is True
     peer = await box.peer()
-    heir = await peer.subscribe()
-    await heir.until("b", "c")
+    successor = await peer.subscribe()
+    await successor.until("b", "c")
     assert reader.ended == 0
     reader.release("a")
     await peer.emptied()
-    assert (reader.batches, heir.names) == ([["a"]], ["b", "c"])
-    assert (heir.headrooms("b"), heir.headrooms("c")) == ([23], [23])
+    assert (reader.batches, successor.names) == ([["a"]], ["b", "c"])
+    assert (successor.headrooms("b"), successor.headrooms("c")) == ([23], [23])
 
 
 @CASES.case(84, 85)
@@ -167,8 +170,8 @@ async def a_publish_in_the_middle_does_not_move_the_splice(bench: Bench) -> None
     box = await _three_partitions(bench, reader)
     await box.send("d", key="d", at=0.0)
     reader.release("a")
-    heir = await _peer_reads(box, "a", "b", "c", "d")
-    assert heir.headrooms("d") == [24]
+    successor = await _peer_reads(box, "a", "b", "c", "d")
+    assert successor.headrooms("d") == [24]
 
 
 @CASES.case(11, 84)
@@ -177,7 +180,7 @@ async def stop_hands_back_what_it_cuts(bench: Bench) -> None:
     reader = Reader()
     box = await _three_partitions(bench, reader)
     await box.queue.stop()
-    heir = await _peer_reads(box, "a", "b", "c")
+    successor = await _peer_reads(box, "a", "b", "c")
     assert reader.ended == 1
     assert box.queue.in_flight_count == 0
-    assert [heir.headrooms(name) for name in "abc"] == [[23], [23], [23]]
+    assert [successor.headrooms(name) for name in "abc"] == [[23], [23], [23]]

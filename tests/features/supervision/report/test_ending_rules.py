@@ -8,7 +8,7 @@ from msgspec import defstruct
 from crewlet.events import Event, Trace, types
 from crewlet.features.outbound.unanswered import expects_answer
 from crewlet.features.supervision.report.endings import row_of, start_of, unfinished_kind
-from crewlet.framework.unfinished import Start, Tally, UnfinishedTask, mended, with_task
+from crewlet.framework.unfinished import Start, Tally, UnfinishedTask, with_task, without_resolved
 from crewlet.turn import Abandon, Ack, Nak, Suspend
 from crewlet.turns.contract.attempt_state import AttemptState
 from crewlet.turns.contract.outcomes import outcome_of, written
@@ -97,8 +97,12 @@ def test_a_turn_and_a_branch_count_once():
     later = task(3, how="unpushed", branch="b")
     tally = tally_of(task(1), task(1), task(2, branch="b"), later)
     assert tally == Tally((task(1), later))
-    assert mended(tally, "b", "check_failed") == mended(tally, "c", "unpushed") == tally
-    assert mended(tally, "b", "unpushed") == Tally((task(1),))
+    assert (
+        without_resolved(tally, "b", "check_failed")
+        == without_resolved(tally, "c", "unpushed")
+        == tally
+    )
+    assert without_resolved(tally, "b", "unpushed") == Tally((task(1),))
 
 
 def test_a_flood_hides_no_other_cause_of_its_day_and_is_bounded():

@@ -1,6 +1,6 @@
 """Decides what to do next with a pull request, from one read of its CI and reviews. No I/O.
 
-
+The rules take and return a `Landing`: the stored state of a branch on its way into its base.
 
 `CONDITIONS` lists what can stand in the way, such as a draft, new commits, red CI or a request for
 changes. Each is a function that returns the new landing, or None if it does not apply. The first
@@ -146,15 +146,15 @@ def with_missing_approvals(landing: Landing, snapshot: PullSnapshot) -> Landing:
         ChangeRequest(one.person or one.by, one.may_approve_merge, one.is_disabled)
         for one in change_requests
     )
-    found = Objections()
+    objectors = Objections()
     if pull_of(landing).merge != "off":
-        found = objections(landing, snapshot.consent)
+        objectors = objections(landing, snapshot.consent)
     return with_pull(
         landing,
         needs_review=why,
         needs_approval=needs_approval,
         change_requests=vetoes,
-        objections=found,
+        objections=objectors,
     )
 
 
@@ -164,10 +164,12 @@ def _note_ci_and_comments(landing: Landing, snapshot: PullSnapshot) -> Landing:
     A new comment of a person also resets the counts of how often the work was sent back.
     """
     pull = pull_of(landing)
-    own_acts = (one for one in snapshot.consent.acts if one.is_own and one.effect != "courtesy")
-    if (
-        last_comment := max((one.position for one in own_acts if one.field), default=0)
-    ) > pull.last_comment_position:
+    # What people have done on this work's own item or pull request, except for mere thanks.
+    acts = (one for one in snapshot.consent.acts if one.is_own and one.effect != "courtesy")
+    # Only an act in the tracker names the item's `field` that it has changed, such as `comment`.
+    tracker_acts = (one for one in acts if one.field)
+    last_comment = max((one.position for one in tracker_acts), default=0)
+    if last_comment > pull.last_comment_position:
         landing = with_pull(landing, last_comment_position=last_comment, rounds=0, conflicts=0)
         landing = with_head(landing, was_returned=False)
     if snapshot.pull_request.head != landing.head:
@@ -303,6 +305,7 @@ def _needless_waiver(landing: Landing, snapshot: PullSnapshot) -> Landing | None
     head = head_of(landing)
     if not head.waiver or head.green_since is None:
         return None
+    # Only these two states of GitHub show that a check which the token cannot read has passed.
     if head.waiver == HIDDEN.kind and snapshot.pull_request.mergeability not in (
         "clean",
         "has_hooks",
@@ -486,8 +489,8 @@ def _unless_waived(landing: Landing, *problems: CiProblem) -> Landing | None:
         and waiver_covers(waiver, problems)
     ):
         return None
-    found = landing.check.with_obstacle(f"{why}. A yes merges {pull_of(landing).url} without CI.")
-    asked = with_lasting_request(with_head(landing, waiver=waiver_of(problems)), found)
+    check = landing.check.with_obstacle(f"{why}. A yes merges {pull_of(landing).url} without CI.")
+    asked = with_lasting_request(with_head(landing, waiver=waiver_of(problems)), check)
     return replace(asked, why_needs_person=landing.why_needs_person, approval=landing.approval)
 
 
@@ -495,13 +498,13 @@ def _send_failure_back(landing: Landing, snapshot: PullSnapshot, text: str, outp
     """Send the failure to the agent, or ask a person if the agent cannot fix it."""
     rounds = pull_of(landing).rounds
     head = head_of(landing)
-    found = CheckResult(
+    failure = CheckResult(
         verdict="failed", head=landing.head, text=text, output=output, reason="check", on_forge=True
     )
     landing = with_effects(
         with_state(landing, "failed"), *(SetState(key, "doing") for key in landing.claimed_states)
     )
-    landing = with_head(with_verdict(landing, found), was_returned=True)
+    landing = with_head(with_verdict(landing, failure), was_returned=True)
     # `was_returned`: the agent has had this commit back before. `is_foreign`: it did not push it.
     if head.was_returned or head.is_foreign or rounds >= snapshot.retries:
         return with_effects(replace(landing, fixer="person"), AskForHelp())

@@ -105,7 +105,7 @@ class Forge(ABC):
     async def possible_writers(self) -> list[str] | None:
         """Return the logins that may have the right to push, or None if there is no such list.
 
-        It is for a forge that tells only an admin's token who really has it.
+        Some forges tell only an admin's token who may push. This list is the fallback there.
         """
         return None
 
@@ -316,7 +316,7 @@ class Forge(ABC):
 
 
 async def if_allowed[T](read: Awaitable[T]) -> T | None:
-    """Await a read. Return None if the token, the subscription or the server lacks it."""
+    """Await a read. Return None if the token may not make it, or the forge lacks the feature."""
     try:
         return await read
     except PostFailed as failure:
@@ -333,6 +333,7 @@ async def unless_refused(write: Awaitable[None]) -> bool:
     try:
         await write
     except PostFailed as failure:
+        # Without an HTTP status the forge has not answered, so the caller should try again.
         if failure.kind != "permanent" and not failure.status:
             raise
         log.warning("forge_write_refused", reason=str(failure), fix=failure.fix)
