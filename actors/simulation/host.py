@@ -56,18 +56,18 @@ class Host:
     def __init__(self, name: str, index: int, random: Random) -> None:
         self.name = name
         self.index = index
-        self.line = NodeLink(random)
+        self.line = NodeLink(random)  # its network link to the broker
         self.watch = WatchFaults()
-        self.inc = 0
+        self.inc = 0  # the incarnation: the number of the current process
         self.booted = 0.0
         self.process: Process | None = None
         self.clock: ProcessClock
         self.connection: SimulatedConnection
-        self.office: BrokerSession
+        self.office: BrokerSession  # the broker's end of `connection`
         self.broker: ProcessBroker
         self.runtime: SeatRuntime | None = None
         self.points: dict[str, tuple[int, float]] = {}
-        self.crash: Callable[[float, str], None] = _nothing
+        self.crash: Callable[[float, str], None] = _no_crash  # takes the restart delay and a cause
         self.history: History
         self.leaving = False
         self.unprepared: set[str] = set()
@@ -105,7 +105,7 @@ class Host:
         """Start a task in the process, as an admin request would."""
         process = self.process
         if process is not None:
-            process.bring(lambda: process.create_task(_quietly(work)))
+            process.bring(lambda: process.create_task(_ignore_failure(work)))
 
     def noter(self) -> Note:
         """Returns a function that records events of the current process while it lives."""
@@ -125,7 +125,7 @@ class Host:
         self.noter()(kind, **fields)
 
 
-async def _quietly(work: Callable[[], Coroutine[Any, Any, object]]) -> None:
+async def _ignore_failure(work: Callable[[], Coroutine[Any, Any, object]]) -> None:
     """Ignore the failure of an operator's request."""
     try:
         await work()
@@ -133,5 +133,5 @@ async def _quietly(work: Callable[[], Coroutine[Any, Any, object]]) -> None:
         return
 
 
-def _nothing(restart_s: float, why: str) -> None:
+def _no_crash(restart_s: float, why: str) -> None:
     """Placeholder until the fleet sets `Host.crash`."""

@@ -1,4 +1,8 @@
-"""Runs one seed, from the first boot to the final checks."""
+"""Runs one seed, from the first boot to the final checks.
+
+The caller supplies `fleet.site`: the `Environment` with the broker and the program that nodes run.
+A violation names the broken property by a code, such as L4, which checkers/ describes.
+"""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
@@ -54,30 +58,31 @@ def run(
     world = World(plan.seed)  # type: ignore[abstract] # no sockets or threads
     history = History(lambda: world.now)
     if trace is not None:
-        history.hear_all(partial(_write, trace, world))
+        history.hear_all(partial(_write_trace, trace, world))
     fleet = Fleet(world, plan, history, rules or Rules())
     fleet.site = site_of(fleet)
-    turns = [0]
-    history.hear(lambda record: _count(turns), ("turn_start",))
+    turns = 0
+
+    def count_turn(record: Record) -> None:
+        nonlocal turns
+        turns += 1
+
+    history.hear(count_turn, ("turn_start",))
     try:
-        world.run(_play(fleet, faults_s))
+        world.run(_run_phases(fleet, faults_s))
     finally:
         fleet.close()
         world.close()
-    for broken in world.broken:
-        fleet.fail("code", repr(broken)[:500])
-    return _outcome(fleet, turns[0])
+    for error in world.broken:
+        fleet.fail("code", repr(error)[:500])
+    return _outcome(fleet, turns)
 
 
-def _write(trace: BinaryIO, world: World, record: Record) -> None:
+def _write_trace(trace: BinaryIO, world: World, record: Record) -> None:
     trace.write(msgspec.json.encode({"step": world.step, **named(record)}) + b"\n")
 
 
-def _count(turns: list[int]) -> None:
-    turns[0] += 1
-
-
-async def _play(fleet: Fleet, faults_s: float) -> None:
+async def _run_phases(fleet: Fleet, faults_s: float) -> None:
     """Boot the fleet, publish under faults, heal everything, run the drills, and audit."""
     workload = Workload(fleet)
     faults = FaultInjector(fleet, workload)
@@ -90,7 +95,7 @@ async def _play(fleet: Fleet, faults_s: float) -> None:
     await _inject(fleet, faults, faults_s)
     workload.end()
     faults.heal()
-    fleet.site.calm()
+    fleet.site.calm()  # handlers stop failing on purpose
     fleet.history.add("calm")
     ticking = asyncio.ensure_future(drills.tick())
     await drills.run()

@@ -2,11 +2,15 @@
 
 A run also passes if its faults never hit anything, for example if no node is ever killed during a
 turn. So a campaign (a run of many seeds) reports which of these situations it did not reach.
+
+All kinds of record share a few fields, such as `dc` (usually the delivery count) and `sent`.
+`KINDS` in history.py says what they hold for each kind.
 """
 
 from collections.abc import Mapping
 from typing import Final
 
+from actors.delivery import MAX_DELIVERIES
 from actors.simulation.checkers.checker import who
 from actors.simulation.history import LOST, History, Record
 
@@ -51,6 +55,9 @@ NAMES: Final = (
 MIN_COUNTS: Final = 10
 """How often each has to be seen in 10,000 seeds."""
 
+_TTL_S: Final = 20.0
+"""The default lifetime of a node's session. A node that is paused for longer loses its seats."""
+
 
 class Sometimes:
     """Counts rare events. Each method `on_KIND` gets the history's records of that kind."""
@@ -66,8 +73,8 @@ class Sometimes:
         self._on_hold: dict[str, None] = {}
         self._last_requeue: tuple[str, float] = ("", -1.0)  # the seat and time of the last requeue
         self._in_flight = 0  # deliveries in flight
-        self._from_the_dead: set[str] = set()  # seats that were taken over without a release
-        self._counts: dict[tuple[str, int], int] = {}  # delivery counts by seat and position
+        self._taken_over: set[str] = set()  # seats that were taken over without a release
+        self._delivery_counts: dict[tuple[str, int], int] = {}  # by seat and position
 
     def listen(self, history: History) -> None:
         for name in dir(self):
@@ -98,7 +105,7 @@ class Sometimes:
             self.saw("seat_handed_over" if free else "seat_taken_from_the_dead")
             if record.seat in self._on_hold:
                 self.saw("held_seat_changed_hands")
-        (self._from_the_dead.discard if free else self._from_the_dead.add)(record.seat)
+        (self._taken_over.discard if free else self._taken_over.add)(record.seat)
         self._on_hold.pop(record.seat, None)
         self._owner[record.seat] = who(record), False
 
@@ -146,14 +153,14 @@ class Sometimes:
     def on_deliver(self, record: Record) -> None:
         self._in_flight += 1
         address = record.seat, record.seq
-        if record.seat in self._from_the_dead and self._counts.get(address) == record.dc:
+        if record.seat in self._taken_over and self._delivery_counts.get(address) == record.dc:
             self.saw("uncounted_after_a_crash")
-        self._counts[address] = record.dc
+        self._delivery_counts[address] = record.dc
         if record.dc > 1:
             self.saw("delivered_again")
         if record.dc == 5:
             self.saw("delivered_five_times")
-        elif record.dc == 25:
+        elif record.dc == MAX_DELIVERIES:
             self.saw("last_delivery")
 
     def on_ack(self, record: Record) -> None:
@@ -176,7 +183,7 @@ class Sometimes:
         self.saw("dead_letter")
 
     def on_inherit(self, record: Record) -> None:
-        if record.seat in self._from_the_dead:
+        if record.seat in self._taken_over:
             self.saw("mail_reclaimed")
 
     def on_purge(self, record: Record) -> None:
@@ -184,7 +191,7 @@ class Sometimes:
             self.saw("purge_lost")
         elif self._owner.get(record.seat, ("", True))[0] != who(record):
             self.saw("purged_by_a_former_owner")
-        self._counts.pop((record.seat, record.seq), None)
+        self._delivery_counts.pop((record.seat, record.seq), None)
 
     # -- faults ---------------------------------------------------------------------------
 
@@ -202,13 +209,13 @@ class Sometimes:
             case "pause":
                 self._paused_at[record.node] = record.t
                 length_s = record.sent
-                if length_s > 20.0:
+                if length_s > _TTL_S:
                     self.saw("stopped_longer_than_a_ttl")
             case "resume":
                 self._resumed_at[record.node] = record.t
-                if any(h == who(record) for h, _ in self._owner.values()):
-                    return
-                if record.t - self._paused_at.get(record.node, record.t) > 20.0:
+                if any(holder == who(record) for holder, _ in self._owner.values()):
+                    return  # it is no zombie: it is still the last holder of a seat
+                if record.t - self._paused_at.get(record.node, record.t) > _TTL_S:
                     self.saw("resumed_as_a_zombie")
             case "cut":
                 self.saw("node_cut_off")
@@ -218,10 +225,10 @@ class Sometimes:
                 self.saw("leader_lost_with_turns_running")
 
     def _on_crash(self, process: str) -> None:
-        mine = [key for key in self._running if key.startswith(process)]
-        if mine:
+        killed_turns = [key for key in self._running if key.startswith(process)]
+        if killed_turns:
             self.saw("killed_during_a_turn")
-        for key in mine:
+        for key in killed_turns:
             del self._running[key]
         if process in self._completed.values():
             self.saw("killed_between_completion_and_ack")

@@ -32,12 +32,12 @@ _WEB_TYPE: Final = re.compile(r"web_\w+|mcp(_toolset)?")
 _WEB_FIELD: Final = re.compile(
     r"mcpservers|urlcontext|google(search\w*|maps)|\w+(web|ai)search|retrieval|alloweddomains"
 )
-"""Field names that switch on web access, in the spelling that `_plain` returns."""
+"""Field names that switch on web access, in the spelling that `_normalized` returns."""
 WEB_MODEL: Final = re.compile(r":online\b|\b(search|research|sonar|compound)\b", re.IGNORECASE)
 """Models that search the web without being given a tool."""
-_TIERS: Final = ("service_tier", "speed")
+_PRICE_TIER_FIELDS: Final = ("service_tier", "speed")
 _AT_LIST_PRICE: Final = ("auto", "default", "flex", "standard", "standard_only")
-"""The values of the `_TIERS` fields that cost no more than the model's list price."""
+"""The values of those fields that cost no more than the model's list price."""
 _ADDRESS_FIELD: Final = re.compile(r"\w*ur[il]")
 _DATA_FIELD: Final = re.compile(r"\w*(schema|metadata)|parameters|args|arguments|response|input")
 """An object in such a field is a tool's own data, on which the provider does not act."""
@@ -83,37 +83,37 @@ class UsageReader:
         self.failed = False
         self.error: ModelError | None = None
         self._api = api
-        self._arrival = ReceivedAnswer()
+        self._received = ReceivedAnswer()
         self._events: EventReader | None = None  # set once the answer proves to be a stream
-        self._start = bytearray()  # what has arrived before that: all of an unstreamed answer
-        self._left = MAX_ANSWER_BYTES
+        self._unparsed = bytearray()  # the bytes until then, or all of an unstreamed answer
+        self._bytes_left = MAX_ANSWER_BYTES
 
     @property
     def usage(self) -> Usage:
-        return self._arrival.usage
+        return self._received.usage
 
     @property
     def bad_reason(self) -> str:
-        return self._arrival.bad_reason
+        return self._received.bad_reason
 
     def ending(self) -> RequestEnd:
         """How the request has ended, if nothing more arrives."""
         if self.is_over and not self.failed:
-            return self._arrival.whole("stop")
-        if self.failed and not self._arrival.has_begun:
+            return self._received.whole("stop")
+        if self.failed and not self._received.has_begun:
             return REFUSED
-        return structs.replace(self._arrival.cut("outage"), stop_reason="error")
+        return structs.replace(self._received.cut("outage"), stop_reason="error")
 
     def feed(self, chunk: bytes) -> None:
         """Read the next chunk of the answer. Raises ValueError if the answer is too long."""
-        if (left := self._left - len(chunk)) < 0:
+        if (left := self._bytes_left - len(chunk)) < 0:
             raise ValueError(f"the answer is longer than {MAX_ANSWER_BYTES} bytes")
-        self._left = left
+        self._bytes_left = left
         if self._events is None:
-            self._start += chunk
-            if not is_stream(bytes(self._start[:_SNIFFED_BYTES])):
+            self._unparsed += chunk
+            if not is_stream(bytes(self._unparsed[:_SNIFFED_BYTES])):
                 return
-            self._events, chunk = EventReader(), bytes(self._start)
+            self._events, chunk = EventReader(), bytes(self._unparsed)
         for event in self._events.feed(chunk):
             self._add(event)
 
@@ -122,19 +122,19 @@ class UsageReader:
         if self._events is not None:
             for event in self._events.feed(b"\n\n"):
                 self._add(event)
-            # A stream without its last event was cut off.
+            # If the API ends its streams with a certain event, one without it was cut off.
             self.is_over = self.is_over or not self._api.last_events
             return
         try:
-            found = json.loads(self._start)
+            found = json.loads(self._unparsed)
         except ValueError, RecursionError:
-            found = object_in(bytes(self._start))
+            found = object_in(bytes(self._unparsed))
         for event in found if isinstance(found, list) else [found]:
             self._add(event if isinstance(event, dict) else {})
         self.is_over = True
 
     def _add(self, event: Json) -> None:
-        self._arrival.add(event)
+        self._received.add(event)
         kind = event.get("type")
         if not self.failed and (kind in ("response.failed", "error") or event.get("error")):
             self.failed = True
@@ -166,10 +166,10 @@ def unknown_field(api: Api, request: Json, allowed: Collection[str]) -> str | No
 
     The known fields are listed, and not the dangerous ones, because providers keep adding fields.
     """
-    known = {_plain(name) for name in (*api.fields.split(), *allowed)}
+    known = {_normalized(name) for name in (*api.fields.split(), *allowed)}
     for name, value in request.items():
-        is_harmless = value is None or (name in _TIERS and value in _AT_LIST_PRICE)
-        if _plain(name) not in known and not is_harmless:
+        is_harmless = value is None or (name in _PRICE_TIER_FIELDS and value in _AT_LIST_PRICE)
+        if _normalized(name) not in known and not is_harmless:
             return json.dumps(name[:80])
     return None
 
@@ -189,7 +189,7 @@ def web_access_in(request: Json) -> str:
         if isinstance(found := unvisited.pop(), list):
             unvisited += found
         for key, value in found.items() if isinstance(found, dict) else ():
-            name = _plain(key)
+            name = _normalized(key)
             if name == "tools" and value:
                 tools = value if isinstance(value, list) else [value]
                 if unknown := next(filter(None, map(_unknown_tool, tools)), ""):
@@ -214,8 +214,8 @@ def _unknown_tool(tool: object) -> str:
         return "" if _LOCAL_TOOL.fullmatch(str(kind)) else str(kind) or "tools"
     if "input_schema" in tool:  # Anthropic's `custom`, whose type may be left out
         return ""
-    return next((str(key) for key in tool if _plain(key) != "functiondeclarations"), "")
+    return next((str(key) for key in tool if _normalized(key) != "functiondeclarations"), "")
 
 
-def _plain(key: str) -> str:
+def _normalized(key: str) -> str:
     return key.replace("_", "").lower()  # Gemini reads both spellings

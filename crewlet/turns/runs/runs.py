@@ -250,7 +250,7 @@ class Runs:
         if run.waits and not run.over:
             await self.waits.take_over(run)
             return
-        if run.reply is not None:  # `take` may record it in the ledger, on any node
+        if run.reply is not None:  # `take` on another node may write the reply's ledger row
             self._ledger.expect(run.handle, [run.reply.event_id])
         if await self._is_superseded(run):
             log.warning("run_withdrawn", seat=run.handle, run=run.run_id, turn=run.origin.turn_id)
@@ -315,8 +315,8 @@ class Runs:
             try:
                 await self._finisher.tell(stored)
             except NoMailbox:  # the inbox is already deleted
-                for given in (HandedBack(), Told()):
-                    await self._active.change(handle, run.run_id, given)
+                for change in (HandedBack(), Told()):
+                    await self._active.change(handle, run.run_id, change)
         await self._active.try_update_hold(handle)
 
     # -- suspending a turn -------------------------------------------------------------
@@ -449,8 +449,8 @@ class Runs:
         assert run.question is not None, "a request has a question"
         notice = RunNotice(notices.verdict_notice_id(run), verdict.at, text)
         run = await self.apply(run, Decided(run.question.id, verdict, notice))
-        for take in self.on_verdict:
-            await take(run)
+        for listener in self.on_verdict:
+            await listener(run)
         try:
             await self.finish(run)
         except UNKNOWN as error:  # crewlet.features.approvals.reminders tries again
@@ -465,7 +465,7 @@ class Runs:
     async def finish(self, run: Run) -> None:
         """Publish the end of a run if it is over and that has not been done."""
         if run.request is not None and run.request.waits_for_lander:
-            return
+            return  # the code that merges must use the person's answer first
         stored = await self._store.get(run.handle, run.run_id)
         if stored is not None and self._active.remember(stored).run.over:
             await self._finisher.tell(stored)

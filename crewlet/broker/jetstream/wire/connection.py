@@ -102,8 +102,9 @@ class PendingRequests:
         token = message.subject.rpartition(".")[2]
         request = self._requests.get(token)
         if request is None:
-            if (receiver := self.many.get(token)) is not None:
-                receiver[0](message)
+            if (callbacks := self.many.get(token)) is not None:
+                deliver, _broken = callbacks
+                deliver(message)
         elif not request.answer.done():
             request.answer.set_result(message)
 
@@ -142,18 +143,18 @@ class PendingRequests:
 DOMAIN: Final = "crewlet"
 """The JetStream domain of embedded members that accept leaves."""
 
-_API: Final = "$JS.API."
+_API_PREFIX: Final = "$JS.API."
 
-_ROWS: Final = "$KV."
+_KV_PREFIX: Final = "$KV."
 
 
 def addressed(subject: str, domain: str) -> str:
     """Rewrite a subject so that it reaches the JetStream of `domain`, unless that is empty."""
     if not domain or subject[0] != "$":
         return subject
-    if subject.startswith(_API):
-        return f"$JS.{domain}.API.{subject[len(_API) :]}"
-    return f"$JS.{domain}.API.{subject}" if subject.startswith(_ROWS) else subject
+    if subject.startswith(_API_PREFIX):
+        return f"$JS.{domain}.API.{subject[len(_API_PREFIX) :]}"
+    return f"$JS.{domain}.API.{subject}" if subject.startswith(_KV_PREFIX) else subject
 
 
 log = structlog.get_logger(__name__)
@@ -309,7 +310,7 @@ class NatsConnection:
             take_back_all(client, f"HPUB {addressed(subjects, self.domain)}".encode())
 
     def forget_verdicts(self, stream: str, consumer: str) -> None:
-        """Withdraw all waiting verdicts on the deliveries of a consumer."""
+        """Withdraw all waiting acks and naks for the deliveries of a consumer."""
         client = self._client
         if client is not None and not client.is_connected:
             take_back_verdicts(client, stream, consumer)
@@ -544,12 +545,12 @@ class NatsConnection:
         self._pending_requests.fail(
             Unavailable("the connection broke before the broker answered"), queued
         )
-        self._tell(self.on_down)
+        self._notify(self.on_down)
 
     def _came_up(self) -> None:
         log.info("broker_reconnected")
         self.reconnects += 1
-        self._tell(self.on_up)
+        self._notify(self.on_up)
 
     async def _on_closed(self) -> None:
         """Dial again: nats-py closes for good on a server error that it does not expect."""
@@ -569,7 +570,7 @@ class NatsConnection:
                 await self._on_reconnected()
                 return
 
-    def _tell(self, listeners: list[Callback]) -> None:
+    def _notify(self, listeners: list[Callback]) -> None:
         for listener in list(listeners):
             try:
                 listener()

@@ -1,4 +1,9 @@
-"""Finds an item for another feature. The rest of the tracker is imported on first use."""
+"""Finds an item for another feature. The rest of the tracker is imported on first use.
+
+A read with `surface="seat"` is linearizable: it asks the broker for the end of the log, and waits
+for it. One with `surface="rest"` may be stale, so this node's copy answers it alone. Its
+`min_position` makes it include this node's own writes, and the changes that woke its seats.
+"""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING

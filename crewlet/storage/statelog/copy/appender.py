@@ -1,7 +1,7 @@
-"""Appends the empty records by which a read finds the end of a state log.
+"""Appends the empty records (barriers) by which a read finds the end of a state log.
 
-It also refuses ordinary writes when the log is almost full. The last room is reserved for the
-records that repair it.
+It also refuses ordinary writes when the log is almost full. The remaining space is reserved for
+the records that repair it, such as the eviction of a node.
 """
 
 import asyncio
@@ -62,12 +62,12 @@ class Appender:
         return await reader
 
     async def lack_of_room(self, subject: str, body: bytes) -> Refuse | None:
-        """Return a refusal if this record would use the room reserved for gates, else None."""
-        if self._lack_of_room(subject, body) is None:
+        """Return a refusal if this record would use the space reserved for repairs, else None."""
+        if self._refusal_by_known_size(subject, body) is None:
             return None
         with contextlib.suppress(LogError):  # a trim or a new capacity may have made room
             self._applier.set_log_state(await self._logs.state(self._domain.stream))
-        return self._lack_of_room(subject, body)
+        return self._refusal_by_known_size(subject, body)
 
     def refusal_of(self, error: LogError) -> Refuse | None:
         """The refusal for an error that proves that nothing was stored; None for any other."""
@@ -76,11 +76,11 @@ class Appender:
         if isinstance(error, RecordTooLarge):
             return Refuse("record_too_large", str(error))
         if isinstance(error, LogMissing) and self._applier.checkpoint.identity:
-            self._applier.doubt()
+            self._applier.doubt()  # makes the copy check whether it still matches the log
             return Refuse("wrong_stream", str(error))
         return Refuse("broker_refused", str(error)) if isinstance(error, LogRefused) else None
 
-    def _lack_of_room(self, subject: str, body: bytes) -> Refuse | None:
+    def _refusal_by_known_size(self, subject: str, body: bytes) -> Refuse | None:
         progress = self._applier.progress
         if progress.log is None:
             return None
@@ -115,7 +115,7 @@ class Appender:
         applier = self._applier
         epoch = applier.progress.epoch
         _generation, reached_seq = applier.reached
-        applied = applier.checkpoint.seq
+        applied_seq = applier.checkpoint.seq
         try:
             ack = await self._logs.append(
                 self._domain.stream, self._subject, BARRIER_BODY, within_s=barrier.DEADLINE_S
@@ -123,13 +123,14 @@ class Appender:
         except RecordTooLarge as error:
             return Refuse("broker_refused", str(error))
         except LogError as error:
-            silence = "no_quorum" if isinstance(error, NoQuorum) else "broker_unreachable"
-            return self.refusal_of(error) or Refuse(silence, str(error))
+            refusal_code = "no_quorum" if isinstance(error, NoQuorum) else "broker_unreachable"
+            return self.refusal_of(error) or Refuse(refusal_code, str(error))
         if ack.duplicate:
             return Refuse("broker_refused", "it took the barrier for a duplicate")
         if ack.seq <= reached_seq:
-            applier.doubt()  # the log is shorter than this copy knew it
-            code = "wrong_stream" if ack.seq <= applied else "behind"
+            # This copy has already seen that sequence, so the log has lost records or was replaced.
+            applier.doubt()
+            code = "wrong_stream" if ack.seq <= applied_seq else "behind"
             return Refuse(code, f"the log ends at {ack.seq}, and this copy was at {reached_seq}")
         applier.acknowledge_barrier(ack.seq, epoch)
         return (applier.checkpoint.generation, ack.seq)

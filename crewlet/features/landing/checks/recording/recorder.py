@@ -106,7 +106,7 @@ class Recorder:
         """Each is called with the stored key of a row whose acts this node has changed."""
         self._host = host
         self._seats: dict[str, _Seat] = {}
-        self._keys: set[str] = set()
+        self._keys_with_row: set[str] = set()
         """The store keys of the conversations that have an `ActLog`."""
         self._watch: Watch | None = None
         self._watching = asyncio.Lock()
@@ -151,7 +151,8 @@ class Recorder:
         """Store the acts of these messages if the conversation needs a row, else remember them."""
         company = self._host.company()
         acts = [one for event in events for one in acts_in(event, handle, company)]
-        acts = [one for one in acts if one.effect != "yes"]  # it answers only one request
+        # An approval counts only for the request that it answers, and not for the conversation.
+        acts = [one for one in acts if one.effect != "yes"]
         seat = await self._seat(handle, fence)
         key = conversation_key(handle, conversation)
         delays = [(sent_at, one.timestamp) for one in events if (sent_at := sent_at_of(one))]
@@ -164,9 +165,9 @@ class Recorder:
 
         if delays or any(one.effect == "automerge" for one in acts):
             await self._change(handle, conversation, added)
-        elif acts and key in self._keys:
+        elif acts and key in self._keys_with_row:
             await self._add_if_row_exists(seat, key, acts)
-        if acts and key not in self._keys:
+        if acts and key not in self._keys_with_row:
             # So that the dict stays in order of use, the oldest first.
             seat.in_memory.pop(key, None)
             seat.in_memory[key] = acts
@@ -183,7 +184,7 @@ class Recorder:
                 )
         seat = self._seats.get(handle)
         if seat is None or seat.fence != fence:  # another node may have had the seat meanwhile
-            self._keys.update(await IN_CONVERSATIONS.keys(store, f"{handle}."))
+            self._keys_with_row.update(await IN_CONVERSATIONS.keys(store, f"{handle}."))
             seat = self._seats[handle] = _Seat(fence)
         return seat
 
@@ -191,9 +192,9 @@ class Recorder:
         """Note a new or an erased row. Any node makes one when it delays a task."""
         if key := IN_CONVERSATIONS.key_in(entry.key):
             if entry.gone:
-                self._keys.discard(key)
+                self._keys_with_row.discard(key)
             else:
-                self._keys.add(key)
+                self._keys_with_row.add(key)
 
     async def _add_if_row_exists(self, seat: _Seat, key: str, acts: Sequence[Act]) -> None:
         """Add these acts and those in memory to the conversation's row, but create no row."""
@@ -205,7 +206,7 @@ class Recorder:
         changed = await IN_CONVERSATIONS.change(self._host.store, key, added, None)
         self._announce(IN_CONVERSATIONS.stored_key(key))
         if changed.value is None:  # the sweep of old rows has erased it
-            self._keys.discard(key)
+            self._keys_with_row.discard(key)
         else:
             seat.in_memory.pop(key, None)
 
@@ -217,20 +218,20 @@ class Recorder:
             def until_due(row: ActLog) -> ActLog:
                 return replace(row, began=min(row.began, sent_at), at=max(row.at, task.timestamp))
 
-            with suppress(UnreadableRow):  # such a row holds the work by itself
+            with suppress(UnreadableRow):  # a damaged row makes the node ask before a merge
                 await self._change(handle, conversation, until_due)
 
     async def before_checkout(self, handle: str, conversation: str) -> None:
         """Give a chat a row when one of its turns gets a checkout, unless it has one."""
-        is_known = conversation_key(handle, conversation) in self._keys
+        is_known = conversation_key(handle, conversation) in self._keys_with_row
         if not (is_known or conversation.startswith(f"{TRACKER}:")):
-            with suppress(UnreadableRow):  # such a row holds the work by itself
+            with suppress(UnreadableRow):  # a damaged row makes the node ask before a merge
                 await self._change(handle, conversation, lambda row: row)
 
     def has_act_log(self, handle: str, conversation: str) -> bool:
         """Whether the conversation may have an `ActLog`. It is True if this node cannot tell."""
         seat = self._seats.get(handle)
-        return seat is None or conversation_key(handle, conversation) in self._keys
+        return seat is None or conversation_key(handle, conversation) in self._keys_with_row
 
     # -- acts ---------------------------------------------------------------------------
 
@@ -269,7 +270,7 @@ class Recorder:
         new = ActLog(began=self._host.clock.now())
         await IN_CONVERSATIONS.change(self._host.store, key, changed, new)
         self._announce(IN_CONVERSATIONS.stored_key(key))
-        self._keys.add(key)
+        self._keys_with_row.add(key)
         if seat is not None:
             seat.in_memory.pop(key, None)
 

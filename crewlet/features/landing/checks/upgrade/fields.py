@@ -19,12 +19,12 @@ from crewlet.features.landing.checks.machine.transitions import (
 )
 from crewlet.sources.native import TRACKER
 
-_FOREIGN: Final = "It has commits of a person, so a person decides."
-_WORDS_STAND: Final = re.compile(
+_FOREIGN_COMMITS_TEXT: Final = "It has commits of a person, so a person decides."
+_OBJECTION_TEXT: Final = re.compile(
     r"^.{1,300}? UTC, .{1,100}? has (written about|said no to) this work, so a person decides\."
     r"( Before that, .*? wrote too\.)?( An approver's comment .*? for all its parts\.)?"
 )
-"""These two are sentences of 0.11.0, which stored no field for what they say."""
+"""Release 0.11.0 recorded a person's commits and objections only in these two sentences."""
 
 
 def upgraded(fields: dict[str, Any]) -> Landing:
@@ -33,19 +33,19 @@ def upgraded(fields: dict[str, Any]) -> Landing:
     `fields` is its stored JSON. Release 0.4.0 had no `claim`, and kept the claim and the approval
     in flags.
     """
-    if "acts" in fields:
+    if "acts" in fields:  # only releases after 0.11.0 store it, and theirs need no conversion
         return msgspec.convert(fields, Landing)
     fields = _with_waivers_in_lines(fields)
     kept = {name: one for name, one in fields.items() if name not in ("yes", "words", "refused")}
     landing = with_made_for(_with_acts(msgspec.convert(kept, Landing), fields))
-    if landing.pull is not None and landing.pull.compared.why_needs_person == _FOREIGN:
+    if landing.pull is not None and landing.pull.compared.why_needs_person == _FOREIGN_COMMITS_TEXT:
         compared = replace(landing.pull.compared, has_foreign=True)
         landing = replace(landing, pull=replace(landing.pull, compared=compared))
     if landing.was_head_approved and landing.check is not None:
         landing = with_check(landing, replace(landing.check, under_yes=True))
     if landing.state == "waiting" and landing.check is not None:
         landing = replace(
-            landing, request_reason=_WORDS_STAND.sub("", landing.check.obstacle).strip()
+            landing, request_reason=_OBJECTION_TEXT.sub("", landing.check.obstacle).strip()
         )
     return _with_pass(landing if "claim" in fields else _from_flags(landing, fields))
 
@@ -73,18 +73,19 @@ def _with_acts(landing: Landing, fields: dict[str, Any]) -> Landing:
         stop = Act(effect="stop", by=fields.get("stopped_by", ""), at=datetime.fromisoformat(at))
         landing = with_act(landing, stop)
     yes = fields.get("yes")
-    is_yes = yes and not yes.get(
-        "has_words"
-    )  # up to 0.9.1, a review with text could be an approval
+    # Up to 0.9.1, a review with text could be an approval. It no longer counts as one.
+    is_yes = yes and not yes.get("has_words")
     refused = tuple(filter(None, [fields.get("refused")]))
     return replace(landing, approval=_approval(fields["yes"]) if is_yes else None, refused=refused)
 
 
 def _approval(fields: dict[str, Any]) -> Act:
     """Return a stored approval. It names no acts, so only a later objection voids it."""
-    is_own = fields.get("is_comment", False)
+    is_comment = fields.get("is_comment", False)
     known = {name: fields[name] for name in fields.keys() - {"is_comment"}}
-    more = {"effect": "yes", "position": fields.get("heard", 0) * is_own, "is_own": is_own}
+    # Only a comment has a position in the tracker's log, and is written on the work's own item.
+    position = fields.get("heard", 0) if is_comment else 0
+    more = {"effect": "yes", "position": position, "is_own": is_comment}
     return msgspec.convert(known | more, Act)
 
 

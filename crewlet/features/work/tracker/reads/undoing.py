@@ -1,4 +1,11 @@
-"""Reads from an item's history whether its merged work is undone, and what an undo would touch."""
+"""Reads from an item's history whether its merged work is undone, and what an undo would touch.
+
+Three kinds of row in the history tell that. Their `old` and `new` columns hold:
+
+- UNDO: the author asks to revert the work, for the reason `new`.
+- UNDONE: the commit `new` has reverted the merge commits `old`, which are joined by spaces.
+- RESTORED: the item has merged work again. `old` has the reverted merges that are back, if any.
+"""
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
@@ -17,7 +24,7 @@ from crewlet.storage.statelog.domain import Question, Row, Tables
 MAX_PARTS: Final = 200
 """The most parts of a goal that one undo takes, at all depths together."""
 
-_STEPS: Final = (
+_UNDO_ROWS: Final = (
     "SELECT field, author, at_us, old, new FROM history WHERE item = ?"
     f" AND field IN ('{UNDO}', '{UNDONE}', '{RESTORED}') ORDER BY position"
 )
@@ -55,21 +62,20 @@ class Undoable(Struct, frozen=True):
 def undone_of(tables: Tables, item_id: str) -> Undone | None:
     """Return the undo that has taken the item's work out, unless work has merged since."""
     undone = None
-    requester_and_reason = ("", "")
-    for step, by, at_us, old, new in tables.all(_STEPS, (item_id,)):
+    requester = reason = ""
+    for step, by, at_us, old, new in tables.all(_UNDO_ROWS, (item_id,)):
         if step == UNDO:
-            requester_and_reason = (by, new)
+            requester, reason = by, new
         elif step == UNDONE:
             merges = (*(undone.merges if undone else ()), *old.split())
-            undone = Undone(
-                requester_and_reason[0], time_text(at_us), requester_and_reason[1], new, merges
-            )
+            undone = Undone(requester, time_text(at_us), reason, new, merges)
         else:
             undone = None
     return undone
 
 
 def _undone_merges(steps: list[Row]) -> frozenset[str]:
+    """Return the merge commits that were reverted and have not been restored."""
     merges: frozenset[str] = frozenset()
     for step, _, _, old, _ in steps:
         if step != UNDO:
@@ -82,10 +88,11 @@ def _undoable(tables: Tables, args: OneItem) -> Undoable:
     below = f"{PARTS} SELECT item.* FROM part JOIN item USING (id) ORDER BY opened"
     parts = [Item(*row) for row in tables.all(f"{below} LIMIT {MAX_PARTS + 1}", (item.id,))]
     items = [item, *parts[:MAX_PARTS]]
-    goals = [item]
+    goals = [item]  # the item, and then its ancestors
     while goals[-1].parent:
         goals.append(by_id(tables, goals[-1].parent))
     ids = {one.id for one in (*items, *goals)}
+    # The open items outside this family that depend on one of its items.
     followers = {
         other.id: Follower(other.key, other.title, one.key)
         for one in (*goals[1:], *items)
@@ -93,7 +100,7 @@ def _undoable(tables: Tables, args: OneItem) -> Undoable:
         if other.open and other.id not in ids
     }
     members = (
-        Member(x.id, x.key, x.title, bool(x.open), _undone_merges(tables.all(_STEPS, (x.id,))))
+        Member(x.id, x.key, x.title, bool(x.open), _undone_merges(tables.all(_UNDO_ROWS, (x.id,))))
         for x in items
     )
     return Undoable(tuple(members), tuple(followers.values()), len(parts) > MAX_PARTS)
