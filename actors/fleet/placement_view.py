@@ -16,7 +16,7 @@ from actors.fleet.spec import FleetSpec, Placeable, member_of
 from actors.machines.lease_cache import LeaseCache, LeaseStatus
 from actors.machines.placement import Board, Member, Moves, Place, decide, why_not
 
-STAND_BACK_S_A_SEAT: Final = 0.02
+RESERVATION_S_PER_FREE_SEAT: Final = 0.02
 """Extra wait for each free seat: nodes need time to acquire their share of a thousand seats."""
 
 RECHECK_S: Final = 0.5
@@ -74,11 +74,11 @@ class PlacementView:
         holder = self._view.holder(resource, now)
         if holder:
             self._free_since.pop(placeable.handle, None)
-            has_waited = False
+            is_open_to_all = False
         else:
             reserved_until = self._reserved_until(placeable.handle, now)
-            has_waited = now >= reserved_until
-            if not has_waited:
+            is_open_to_all = now >= reserved_until
+            if not is_open_to_all:
                 has_live_successor = row is not None and self._view.is_live(row.preferred, now)
                 again_at = (
                     reserved_until if has_live_successor else min(reserved_until, now + RECHECK_S)
@@ -89,16 +89,17 @@ class PlacementView:
             demand=placeable.demand,
             holder=holder,
             preferred=row.preferred if row else "",
-            ordered=row is not None and ORDERED in row.about,
-            waits=has_waited,
+            ordered=row is not None and ORDERED in row.about,  # an operator chose `preferred`
+            waits=is_open_to_all,
+            # The node that last acquired the seat and failed to start it.
             avoid=row.about.get(UNPREPARED, "") if row else "",
         )
 
     def _reserved_until(self, handle: str, now: float) -> float:
         """Return until when a free seat is left to the node that should get it."""
         since = self._free_since.setdefault(handle, now)
-        by_number_s = STAND_BACK_S_A_SEAT * len(self._free_since)
-        return since + self._spec.timing.stand_back_s + by_number_s
+        extra_s = RESERVATION_S_PER_FREE_SEAT * len(self._free_since)
+        return since + self._spec.timing.stand_back_s + extra_s
 
     def left_alone_s(self, lease: Lease, now: float) -> float:
         """Seconds for which a released seat is reserved for another live node; 0 if it is not."""
@@ -137,12 +138,12 @@ class PlacementView:
         """
         handle = request.handle
         own_node = self._spec.node
-        stays = handle in working and handle not in letting_go
-        if request.to == own_node == self._view.holder(lease_resource(handle), now) and stays:
+        is_kept = handle in working and handle not in letting_go
+        if request.to == own_node == self._view.holder(lease_resource(handle), now) and is_kept:
             return Moved(f"{handle} is worked on {own_node} already", already=True)
-        return Moved(self._refused(request, working, now))
+        return Moved(self._why_not_movable(request, working, now))
 
-    def _refused(self, wanted: MoveSeat, working: Collection[str], now: float) -> str:
+    def _why_not_movable(self, wanted: MoveSeat, working: Collection[str], now: float) -> str:
         """Return why the seat cannot be moved to that node, or '' if it can."""
         view = self._view
         own_node = self._spec.node

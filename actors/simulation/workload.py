@@ -23,11 +23,12 @@ class Workload:
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet
         self.broker_answers = True
+        # Messages and commands have separate random generators, so neither changes the other.
         self.chance = Random(f"workload {fleet.plan.seed}")  # noqa: S311
-        self._of_commands = Random(f"commands {fleet.plan.seed}")  # noqa: S311
-        self._count = 0
-        self._commands = 0
-        self._open: dict[asyncio.Task[None], None] = {}
+        self._command_random = Random(f"commands {fleet.plan.seed}")  # noqa: S311
+        self._message_count = 0
+        self._command_count = 0
+        self._publish_tasks: dict[asyncio.Task[None], None] = {}
         self.ended = False
 
     async def run(self) -> None:
@@ -50,10 +51,10 @@ class Workload:
     def _flavour(self) -> str:
         """Choose the next message's kind: undecodable, `poison` (always fails), or '' (normal)."""
         knobs = self.fleet.plan.knobs
-        chance = self.chance.random()
-        if chance < knobs.corrupt_chance:
+        roll = self.chance.random()
+        if roll < knobs.corrupt_chance:
             return CORRUPT
-        return "poison" if chance < knobs.corrupt_chance + knobs.poison_chance else ""
+        return "poison" if roll < knobs.corrupt_chance + knobs.poison_chance else ""
 
     def storm(self, seat: str, count: int, flavour: str = "") -> None:
         """Publish many messages of one conversation at once."""
@@ -62,16 +63,16 @@ class Workload:
 
     def post(self, seat: str, flavour: str = "", key: str = "") -> str:
         """Start to publish one message, and return its id."""
-        self._count += 1
+        self._message_count += 1
         chance = self.chance
-        msg = f"{flavour or 'm'}-{self._count}"
+        msg = f"{flavour or 'm'}-{self._message_count}"
         key = key or f"{seat}-{chance.randrange(self.fleet.plan.knobs.keys)}"
         stamp = round(self.fleet.world.now - chance.random() * STAMP_SPREAD_S, 6)
         message = WorkloadMessage(seat, msg, key, stamp, flavour)
         self.fleet.history.add("pub_req", seat=seat, msg=msg, key=key, sent=stamp)
         task = self.fleet.world.create_task(self._publish(message))
-        self._open[task] = None
-        task.add_done_callback(lambda done: self._open.pop(done, None))
+        self._publish_tasks[task] = None
+        task.add_done_callback(lambda done: self._publish_tasks.pop(done, None))
         return msg
 
     async def _publish(self, message: WorkloadMessage) -> None:
@@ -95,15 +96,17 @@ class Workload:
 
     async def store(self, seat: str) -> None:
         """Publish one message to a mailbox that has no consumer."""
-        self._count += 1
-        message = WorkloadMessage(seat, f"m-{self._count}", f"{seat}-0", self.fleet.world.now)
+        self._message_count += 1
+        message = WorkloadMessage(
+            seat, f"m-{self._message_count}", f"{seat}-0", self.fleet.world.now
+        )
         self.fleet.history.add("pub_req", seat=seat, msg=message.msg, key=message.key)
         seq, _ = await self.fleet.site.publish(message)
         self.fleet.history.add("pub_ack", seat=seat, msg=message.msg, seq=seq)
 
     async def run_commands(self) -> None:
         """Send commands to random seats at the plan's rate, until `end` is called."""
-        chance = self._of_commands
+        chance = self._command_random
         rate = self.fleet.plan.knobs.command_rate
         while not self.ended:
             await asyncio.sleep(chance.expovariate(rate))
@@ -111,8 +114,8 @@ class Workload:
 
     async def command(self, seat: str) -> None:
         """Publish to the seat's control mailbox until the broker has it."""
-        self._commands += 1
-        msg = f"c-{self._commands}"
+        self._command_count += 1
+        msg = f"c-{self._command_count}"
         while True:
             try:
                 if not self.broker_answers:
@@ -125,8 +128,8 @@ class Workload:
 
     async def nowhere(self) -> None:
         """Publish to a seat that does not exist, which must be refused."""
-        self._count += 1
-        msg = f"nowhere-{self._count}"
+        self._message_count += 1
+        msg = f"nowhere-{self._message_count}"
         if self.broker_answers and not await self.fleet.site.publish_nowhere(msg):
             self.fleet.history.add("pub_ack", seat="nobody", msg=msg)
         else:

@@ -71,7 +71,8 @@ class BaseClient(ABC):
         self._key = endpoint.key.reveal() if endpoint.key is not None else ""
         self._connections = Connections(transport)
         self._users = 0
-        self._untagged: set[str] = set()  # see `Words`
+        # The models that have closed a thinking block without opening it. `Words` adds to the set.
+        self._untagged: set[str] = set()
 
     @abstractmethod
     async def _send(
@@ -151,23 +152,24 @@ class BaseClient(ABC):
         limit = max_tokens or self._endpoint.max_completion_tokens
         endpoint = structs.replace(self._endpoint, max_completion_tokens=limit)
         async with self.connected():
-            found = await self.load() or await self._exchange(
+            result = await self.load() or await self._exchange(
                 endpoint, messages, tools, final, arrival, audience
             )
-            if endpoint.stream and _refuses_streams(found):
+            if endpoint.stream and _refuses_streams(result):
                 endpoint = structs.replace(endpoint, stream=False)
-                found = await self._exchange(endpoint, messages, tools, final, arrival, audience)
-                if not isinstance(found, ModelError):
+                result = await self._exchange(endpoint, messages, tools, final, arrival, audience)
+                if not isinstance(result, ModelError):
                     self._endpoint = structs.replace(self._endpoint, stream=False)
         names = _names_of(tools)
-        if isinstance(found, ModelError):
-            step = {FIX_KEY: "check `key`", FIX_WORKSPACE: FIX_WORKSPACE}.get(found.fix)
-            if step and endpoint.key is not None and endpoint.key.variable:
+        if isinstance(result, ModelError):
+            # If the key is at fault and comes from a variable, say how to replace it.
+            advice = {FIX_KEY: "check `key`", FIX_WORKSPACE: FIX_WORKSPACE}.get(result.fix)
+            if advice and endpoint.key is not None and endpoint.key.variable:
                 name = endpoint.key.variable
-                fix = f"{step}; `crewlet secret set {argument(name)}` replaces it"
-                found = structs.replace(found, fix=fix, secrets=(name,))
-            return naming_the_tool(without_key(found, self._key), names)
-        return normalised(found, names, len(messages))
+                fix = f"{advice}; `crewlet secret set {argument(name)}` replaces it"
+                result = structs.replace(result, fix=fix, secrets=(name,))
+            return naming_the_tool(without_key(result, self._key), names)
+        return normalised(result, names, len(messages))
 
     async def available(self) -> ModelError | None:
         """Probe for an outage by listing the models. A provider without a list counts as up."""
@@ -180,8 +182,8 @@ class BaseClient(ABC):
         except TimeoutError:
             return timed_out(within_s, "")
         except Exception as error:
-            found = without_key(classified(error), self._key)
-            return found if found.kind == "outage" else None
+            result = without_key(classified(error), self._key)
+            return result if result.kind == "outage" else None
         return None
 
     async def _exchange(
@@ -205,7 +207,7 @@ class BaseClient(ABC):
         events = 0
         settings: Mapping[str, str] = {}
 
-        def heard(event: Json) -> None:
+        def on_event(event: Json) -> None:
             nonlocal events
             events += 1
             silence.reschedule(min(clock() + within_s, end))
@@ -219,13 +221,13 @@ class BaseClient(ABC):
             fields = {name: value for name, value in fields.items() if value is not None}
             settings = self._settings(fields)
             async with asyncio.timeout(within_s) as silence:
-                found = await self._send(fields, endpoint.stream, heard)
-            if isinstance(found, dict) and arrival is not None:
-                arrival.add_counts(found)
+                result = await self._send(fields, endpoint.stream, on_event)
+            if isinstance(result, dict) and arrival is not None:
+                arrival.add_counts(result)
             # There is an answer to read if it came in one piece, or its stream is complete. A
             # stream without any event is read too, to get the error for an empty answer.
-            if found is not None or assembly.is_complete or not events:
-                return self._read(assembly.whole() if found is None else found, settings)
+            if result is not None or assembly.is_complete or not events:
+                return self._read(assembly.whole() if result is None else result, settings)
             error = ModelError("outage", STREAM_ENDED)
         except asyncio.CancelledError:
             if arrival is not None and assembly.is_complete:
@@ -244,7 +246,7 @@ class BaseClient(ABC):
                 error = structs.replace(error, reason=f"the endpoint's stream {how} s")
         except Exception as raised:
             error = classified(raised, settings, answering=bool(events))
-            if was_sent(raised):
+            if was_sent(raised):  # `timed_out` marks any request that the vendor may still bill
                 error = structs.replace(error, timed_out=True)
         if not events:
             return error
@@ -275,11 +277,11 @@ def _names_of(tools: Sequence[Json]) -> list[str]:
     return [tool["function"]["name"] for tool in tools]
 
 
-def _refuses_streams(found: Completion | ModelError) -> bool:
+def _refuses_streams(result: Completion | ModelError) -> bool:
     """Whether the error is about streaming. Some accounts and servers do not allow it."""
-    if not isinstance(found, ModelError) or found.kind not in ("setup", "rejected"):
+    if not isinstance(result, ModelError) or result.kind not in ("setup", "rejected"):
         return False
-    return _ABOUT_STREAMS.search(found.reason) is not None
+    return _ABOUT_STREAMS.search(result.reason) is not None
 
 
 def without_key(error: ModelError, key: str) -> ModelError:

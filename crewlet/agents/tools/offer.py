@@ -182,26 +182,27 @@ def _doubts_of(tool: Tool, listed: ListedTool) -> Iterator[str]:
 def _tool(server: ToolServerSpec, listed: ListedTool) -> Tool:
     """Build the tool that a model is offered, with every rule whose pattern matches it."""
 
-    def named(patterns: Iterable[str]) -> list[str]:
+    def matching(patterns: Iterable[str]) -> list[str]:
         return [pattern for pattern in patterns if _matches(server, pattern, listed.name)]
 
-    key = server.keys[keyed[-1]] if (keyed := named(server.keys)) else ""
-    is_for_insiders = server.insiders is None or bool(named(server.insiders))
-    writes = bool(named(server.write)) and not listed.resources
+    key = server.keys[keyed[-1]] if (keyed := matching(server.keys)) else ""
+    is_for_insiders = server.insiders is None or bool(matching(server.insiders))
+    writes = bool(matching(server.write)) and not listed.resources
     is_named_exactly = listed.name in map(server.own_name, server.read) and not listed.destructive
-    is_said = listed.read_only if listed.read_only is not None else is_named_exactly
+    # Without the server's hint, a tool counts as read-only if `read` names it without a wildcard.
+    is_declared_read_only = listed.read_only if listed.read_only is not None else is_named_exactly
     return Tool(
         name=full_name(server.name, listed.name),
         description=listed.description,
         parameters=listed.parameters,
         writes=writes,
-        read_only=bool(listed.resources) or (is_said and not writes),
-        idempotent=bool(named(server.idempotent)),
+        read_only=bool(listed.resources) or (is_declared_read_only and not writes),
+        idempotent=bool(matching(server.idempotent)),
         insiders=is_for_insiders,
         setting=f"tools.{server.name}.insiders" if is_for_insiders else "",
-        approve=bool(named(server.approve)),
+        approve=bool(matching(server.approve)),
         key_argument=next((new for new, old in listed.renamed.items() if old == key), key),
-        max_calls=min((server.max_calls[each] for each in named(server.max_calls)), default=0),
+        max_calls=min((server.max_calls[each] for each in matching(server.max_calls)), default=0),
         server=server.name,
         instructions=listed.instructions,
     )

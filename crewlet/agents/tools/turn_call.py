@@ -123,8 +123,9 @@ class TurnCall(Caller):
         self._log = None if session is None else session.log
         self._people = None if agents is None or session is None else agents.approvals
         tool = offered.tool
-        own = {name: value for name, value in arguments.items() if name != tool.key_argument}
-        self.key = _digest([turn.turn_id, tool.name, own])
+        # The argument with the idempotency key does not identify the call.
+        compared = {name: value for name, value in arguments.items() if name != tool.key_argument}
+        self.key = _digest([turn.turn_id, tool.name, compared])
         self._dialogue = _Dialogue(self.key)
         self._given = 0  # how many of the answers the server has been given
 
@@ -134,11 +135,11 @@ class TurnCall(Caller):
             self._dialogue = stored
         if (parked := await self._take_answer()) is not None:
             return parked
-        self._show("")
+        self._show_progress("")
         try:
             outcome = await call()
         finally:
-            self._show(None)
+            self._show_progress(None)
         notices = [await self._restart_notice()]
         if isinstance(outcome, Form):
             return await self._ask(outcome)
@@ -151,7 +152,7 @@ class TurnCall(Caller):
         return structs.replace(outcome, notice=" ".join(filter(None, notices)))
 
     def on_progress(self, text: str) -> None:
-        self._show(f" ({printable(redacted(text)[:200])})")
+        self._show_progress(f" ({printable(redacted(text)[:200])})")
 
     def reply(self, form: Form, number: int) -> Reply | None:
         """Return the stored answer to the server's question `number`, or None to ask a person.
@@ -186,6 +187,7 @@ class TurnCall(Caller):
             if dialogue.tries < MAX_TRIES:
                 return await self._ask(form, f"Answer {dialogue.tries} did not fit: {error}.\n")
         tool = self._offered.tool
+        # The server already has this call. If it has ended there, a repeat could write twice.
         self.continues = tool.writes and not tool.idempotent and not form.repeatable
         dialogue.answers.append(_Answer(_digest(form), reply))
         dialogue.form = None
@@ -228,7 +230,7 @@ class TurnCall(Caller):
         if self._log is not None:
             await self._log.set_note(_DIALOGUE, msgspec.json.encode(dialogue).decode())
 
-    def _show(self, progress: str | None) -> None:
+    def _show_progress(self, progress: str | None) -> None:
         """Show that the turn waits for this tool, with its progress. None removes that."""
         if (context := node_context(self._turn)) is not None:
             text = f"waits for {self._offered.tool.name}{progress}"

@@ -29,9 +29,9 @@ from crewlet.errors import SeatBlocked
 MAX_COMMITS: Final = 100
 SUBJECT_CHARS: Final = 200
 
-_NOTHING: Final = ":refs/heads/crewlet/no-such-branch"
+_NO_OP_REFSPEC: Final = ":refs/heads/crewlet/no-such-branch"
 """A refspec that deletes a branch that does not exist: the trial push of `try_push`."""
-_ADMITTED: Final = re.compile(r"hash algorithm|does not support deleting")
+_ERROR_AFTER_LOGIN: Final = re.compile(r"hash algorithm|does not support deleting")
 """These errors of a trial push come after the server has accepted the credentials."""
 
 
@@ -195,9 +195,9 @@ async def try_push(url: str, env: Mapping[str, str]) -> None:
     with TemporaryDirectory(prefix="crewlet-push-") as empty:
         await git(Path(empty), "init", "--quiet", "--bare", "--template=")
         try:
-            await git(Path(empty), "push", "--dry-run", "--", url, _NOTHING, env=env)
+            await git(Path(empty), "push", "--dry-run", "--", url, _NO_OP_REFSPEC, env=env)
         except GitFailed as error:
-            if _ADMITTED.search(error.said):
+            if _ERROR_AFTER_LOGIN.search(error.said):
                 return
             fix = "give `workspace.token`, or the node's SSH key, the right to write there"
             reason = f"cannot push to {url} ({' '.join(error.said.split())})"

@@ -23,7 +23,7 @@ from crewlet.broker.subjects import is_seat_mailbox
 
 ELECTED: Final = "$JS.EVENT.ADVISORY.CONSUMER.LEADER_ELECTED"
 
-OURS_S: Final = 10.0
+MAX_REPAIRABLE_OUTAGE_S: Final = 10.0
 """The longest outage after which a client that shares its server still repairs its mailboxes.
 
 After a longer one, the ack window may have ended (20 s for the router), and another reader may hold
@@ -120,7 +120,7 @@ class ReconnectRecovery:
         self._down_since = None
         outage_s = time.monotonic() - since if since is not None else 0.0
         for pull in pulls:
-            pull.came_up(repair=self._exclusive or outage_s < OURS_S)
+            pull.came_up(repair=self._exclusive or outage_s < MAX_REPAIRABLE_OUTAGE_S)
 
     def attached(self, pull: Pull) -> None:
         """Plan a repair if the connection was lost while the mailbox was detached."""

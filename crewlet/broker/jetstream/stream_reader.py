@@ -38,7 +38,7 @@ PAGE_SIZE: Final = 500
 
 PAGE_BYTES: Final = 16 * 1024 * 1024
 
-_END: Final = "204"
+_STATUS_END_OF_BATCH: Final = "204"
 
 
 class History:
@@ -114,7 +114,7 @@ class History:
         A replica that lags counts too few matches, which only makes the start earlier.
         """
         low = high = max(1, last - most + 1)
-        # Down in growing steps until enough match, then halve the last step.
+        # Move `low` back in growing steps until enough messages match. Then bisect the last step.
         while (count := await self._count(stream, pattern, low)) < most and low > 1:
             high = low
             low = max(1, low - 4 * (last - low + 1))
@@ -187,7 +187,7 @@ def _first_match(pattern: str, start: int | datetime) -> dict[str, Any]:
 
 def _matches_left(code: str, headers: Mapping[str, str]) -> int:
     """The number of matches beyond the page; -1 if the status is an error."""
-    if code == _END:
+    if code == _STATUS_END_OF_BATCH:
         return int(headers.get("Nats-Num-Pending", "0"))
     return 0 if code == "404" else -1
 
@@ -290,11 +290,11 @@ async def _next(api: Api, mailbox: Mailbox, sequence: int) -> StreamMessage | No
     return await api.message(names.stream_for(mailbox), question)
 
 
-def _delivery(mailbox: Mailbox, message: StreamMessage, turn: int) -> Delivery:
+def _delivery(mailbox: Mailbox, message: StreamMessage, delivery_count: int) -> Delivery:
     """Return a stored message as a delivery that can be settled.
 
     Its receipt, the ack subject, is made up. That works, because the server reads only the
-    message's sequence from it. `turn` is the durable's count of deliveries.
+    message's sequence from it. `delivery_count` is the durable's total, not this message's.
     """
     stream = names.stream_for(mailbox)
     consumer = names.consumer(mailbox)
@@ -303,6 +303,6 @@ def _delivery(mailbox: Mailbox, message: StreamMessage, turn: int) -> Delivery:
         body=message.body,
         count=MAX_DELIVER,
         position=message.sequence,
-        receipt=receipts.write(stream, consumer, message.sequence, turn),
+        receipt=receipts.write(stream, consumer, message.sequence, delivery_count),
         message_id=message.headers.get(ID_HEADER, ""),
     )

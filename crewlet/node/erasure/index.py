@@ -145,12 +145,16 @@ class Index:
             if first_event is None:
                 raise StoreUnavailable("the index of erasures is not complete; try again")
             found = await self._file.find(log, numbers)
-            if include_unknown:
+            if include_unknown:  # the rows whose event is unknown or has expired; see ALWAYS
                 found += await self._file.between(log, min(ALWAYS, -first_event), ALWAYS)
             self._first_event = first_event
         return {ref for _, ref in found}
 
     async def _extent(self, bucket: Bucket | None, known: Extent) -> tuple[Extent, bool]:
+        """Return a log's first and last position, and whether it is still the log of `known`.
+
+        `bucket` is None for the event log. If the broker cannot follow logs, the extent is empty.
+        """
         if self._log_reader is None:
             return Extent(), True
         return await self._log_reader.extent_of(bucket, known)
@@ -204,6 +208,7 @@ class Index:
         async for page in self._rows_between(indexes[0].table.bucket, after, last):
             self.read += len(page)
             entries: list[tuple[int, Ref]] = []
+            # The rows that only an event links to a conversation. See ALWAYS for their numbers.
             by_events: list[tuple[int, str]] = []
             for number, index in enumerate(indexes):
                 async for entry in cooperatively(page):
@@ -225,7 +230,7 @@ class Index:
         try:
             return await index.names_in(index.table.decode(self._store, entry))
         except UnreadableRow:
-            return [ByEvents("")]
+            return [ByEvents("")]  # no event has this name, so every search reads the row
 
     async def _rows_between(
         self, bucket: Bucket, after: int, last: int

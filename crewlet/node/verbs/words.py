@@ -39,11 +39,13 @@ async def before_verb(
     """
     if not node.company.has_merges:
         return None
-    is_inner = isinstance(args, DomainCall)
-    verb = operation.inner(args) if is_inner and operation.inner else operation
+    # A `DomainCall` wraps a verb of the tracker or the pages. The wrapped verb is what counts.
+    is_wrapped = isinstance(args, DomainCall)
+    verb = operation.inner(args) if is_wrapped and operation.inner else operation
+    # A `recorded` verb may object too, but records that itself. Only its effect is reported here.
     if verb is None or not (verb.is_words or verb.counts_as == "recorded"):
         return None
-    name, arguments = (args.verb, args.args) if is_inner else (name, asdict(args))
+    name, arguments = (args.verb, args.args) if is_wrapped else (name, asdict(args))
     states = merge_states_among(node.features.provides)
     effect = await states.watch(name, arguments) if states else None
     if verb.is_words:
@@ -54,6 +56,7 @@ async def before_verb(
 async def _record_objection(
     node: NodeParts, name: str, arguments: Mapping[str, Any], by: str
 ) -> None:
+    """Record the objection on the item, or else on each turn and run that the arguments select."""
     consents = consents_among(node.features.provides)
     if (key := arguments.get("key")) and await consents.touch_item(str(key), name, by):
         return

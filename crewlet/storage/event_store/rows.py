@@ -258,7 +258,7 @@ def row_of(event: Event) -> EventRow | None:
     conversation = event.value("conversation_key", str, "") or event.extra(
         "conversation_identity", str, ""
     )
-    conversation = conversation or _conversation_helped(event)
+    conversation = conversation or _inherited_conversation(event)
     if event.type == types.TURN_COMPLETED and "turn" in event.body:
         turn = event.value("turn", _Turn, _Turn())
         seat = (turn.seat or _Handle()).handle
@@ -283,13 +283,17 @@ def row_of(event: Event) -> EventRow | None:
     )
 
 
-def _conversation_helped(event: Event) -> str:
-    """A turn on a colleague's question or answer counts in the conversation of its work item."""
+def _inherited_conversation(event: Event) -> str:
+    """Return the conversation of the work item that a turn has inherited, or ''.
+
+    A turn inherits the item if a colleague's question or answer began it (`asked_by`), or the end
+    of a long run (`resume`). Its events are then listed in that item's conversation.
+    """
     if "work_item_basis" not in event.body:
         return ""
     item = event.value("work_item", WorkItem, None)
-    is_carried = event.value("work_item_basis", str, "") in ("asked_by", "resume")
-    return f"{item.backend}:{item.id}" if item and is_carried else ""
+    is_inherited = event.value("work_item_basis", str, "") in ("asked_by", "resume")
+    return f"{item.backend}:{item.id}" if item and is_inherited else ""
 
 
 def summary_of(event: Event, seat: str) -> str:

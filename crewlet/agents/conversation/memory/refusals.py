@@ -49,8 +49,8 @@ def without_refused(turn: Sequence[Message], kind: str) -> list[Message]:
     """
     if not kind:
         return list(turn)
-    rounds = [index + 1 for index, one in enumerate(turn) if one["role"] != "user"]
-    accepted = 0 if kind == "blocked" else max(rounds, default=0)
+    round_ends = [index + 1 for index, one in enumerate(turn) if one["role"] != "user"]
+    accepted = 0 if kind == "blocked" else max(round_ends, default=0)
     new = said_in(turn[accepted:])
     if new and kind in OF_CONTENT:
         return [*turn[:accepted], _notice(new)]
@@ -88,12 +88,15 @@ def without_suspects(dialogue: Sequence[Message], turns: Sequence[TurnSummary]) 
     suspects: list[Message] = []
     for one in dialogue:
         meta = metadata_of(one)
-        is_late = count > 0 and (meta.said_at or turns[-1].at) >= turns[-count].at
-        is_suspect = (is_late or count == len(turns)) and meta.kind != "hint"
+        # A message without `said_at` belongs to the latest turn.
+        in_suspect_turn = count > 0 and (meta.said_at or turns[-1].at) >= turns[-count].at
+        is_suspect = (in_suspect_turn or count == len(turns)) and meta.kind != "hint"
         (suspects if is_suspect else rest).append(one)
     if suspects:
         notice = _notice(suspects)
-        if turns[-1].refused not in OF_CONTENT:  # after a server's fault, an item is read again
+        # If the server may be at fault, the texts are not remembered as refused. They can then come
+        # back when the item is read again.
+        if turns[-1].refused not in OF_CONTENT:
             notice = with_fields(notice, refused="")
         rest += [gap_notice(), notice]
     notices = [index for index, one in enumerate(rest) if metadata_of(one).refused]
@@ -107,9 +110,9 @@ def _notice(messages: Sequence[Message]) -> Message:
     share = KEPT_CHARS // len(messages)
     meta = Metadata(
         kind="hint",
-        stays=True,
-        alone=True,
-        insiders=True,
+        stays=True,  # later turns get this hint too
+        alone=True,  # it is kept without the tool calls and results of its turn
+        insiders=True,  # it does not count as a message from outside the company
         said_at=metadata_of(messages[0]).said_at,
         refused="\n".join(one["content"][:share] for one in messages),
     )

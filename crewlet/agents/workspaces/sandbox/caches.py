@@ -23,9 +23,12 @@ from crewlet.agents.workspaces.tree import remove_tree
 MAX_BYTES: Final = 5 * 1024**3
 KEPT_FOR: Final = timedelta(days=30)
 DISCARD_EVERY_S: Final = 3600.0
-"""The least time between two discards, or a wrong `setup` would download all each minute."""
+"""The least time between two discards of one cache.
 
-_NAMES_PACKAGES: Final = re.compile(
+A workspace's `setup` command that always fails would otherwise download everything each minute.
+"""
+
+_PACKAGE_LIST_FILE: Final = re.compile(
     r"requirements|constraints|[.-]lock|shrinkwrap|\.gradle"
     r"|(\.toml|proj|setup\.(py|cfg)|package\.json|go\.(mod|sum)|pom\.xml|Makefile)$"
 )
@@ -47,19 +50,22 @@ _FOLDERS: Final = {
 }
 """The cache variables of tools that ignore XDG_CACHE_HOME, on Linux or on macOS."""
 
-_IN_THE_CHECKOUT: Final = {
+_INSTALL_IN_CHECKOUT: Final = {
     "POETRY_VIRTUALENVS_IN_PROJECT": "true",
     "PIPENV_VENV_IN_PROJECT": "1",
     "UV_LINK_MODE": "copy",
 }
-"""What is installed must outlast the cache, and an edit of it must not change the cache."""
+"""Makes tools install packages as copies inside the checkout.
+
+So the packages still work after the cache is trimmed, and an edit of them cannot change the cache.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 def cache_variables(cache: Path) -> dict[str, str]:
     folders = {name: str(cache / folder) for name, folder in _FOLDERS.items()}
-    return {"XDG_CACHE_HOME": str(cache), **folders, **_IN_THE_CHECKOUT}
+    return {"XDG_CACHE_HOME": str(cache), **folders, **_INSTALL_IN_CHECKOUT}
 
 
 def stamp_of(cache: Path) -> Path:
@@ -80,6 +86,7 @@ class Caches:
     def __init__(self, root: Path, clock: Clock, has_runner: Callable[[str], bool]) -> None:
         self._root = root
         self._clock = clock
+        # Given a handle, says whether the seat's agent program may be running outside a turn.
         self._has_runner = has_runner
         self._users: Counter[Path] = Counter()
         self._excess: dict[Path, list[Path]] = {}  # by cache, the folders that are to be dropped
@@ -98,7 +105,7 @@ class Caches:
         if not cache.is_dir():
             cache.unlink(missing_ok=True)
         cache.mkdir(parents=True, exist_ok=True)
-        cache.chmod(0o700)  # a turn may have closed it
+        cache.chmod(0o700)  # a turn may have taken its permissions away
         now = self._clock.now().timestamp()
         stamp_of(cache).touch()
         os.utime(stamp_of(cache), (now, now))
@@ -191,5 +198,5 @@ def digest_of_packages(setup: str, files: Iterable[str]) -> str:
 
     `files` are the lines of a git listing of the tree.
     """
-    named = filter(_NAMES_PACKAGES.search, files)
+    named = filter(_PACKAGE_LIST_FILE.search, files)
     return hashlib.sha256(os.fsencode("\0".join([setup, *named]))).hexdigest()

@@ -45,7 +45,8 @@ def objections_among(
 
     def may_object(one: Delivery) -> bool:
         kind = one.payload["kind"]
-        if timeline.kind_of(vendor, kind).meaning != "words":
+        counts_as_objection = timeline.kind_of(vendor, kind).meaning == "words"
+        if not counts_as_objection:
             return False
         is_on_pull_request = "issue" not in one.payload
         if is_on_pull_request:

@@ -133,7 +133,7 @@ class UsagePublisher:
                 seat.seq = await self._log.put(seat.subject, body, seat.seq)
                 seat.body = body
             seat.changed = False
-            calendar.fix(day)
+            calendar.fix(day)  # a published day keeps its start and end
 
     async def _count(self, day: date, span: range, files: list[int]) -> bool:
         """Add the day's new events to its counts.
@@ -167,6 +167,7 @@ class UsagePublisher:
             if node != self._node_id:
                 done = _decoded(await self._log.get(self._log.subject(node, PROGRESS)), Progress)
                 cursor = last if done is None else done.cursors.get(file, last)
+                # This empty read returns None if the file no longer has the row `cursor`.
                 if cursor > last and await self._store.added(file, cursor, (), range(0)):
                     last = cursor
         return last

@@ -101,14 +101,17 @@ def draw(random: Random, only: Sequence[str] = ()) -> Plan:
         *(["careless"] if random.random() < 0.3 else []),
     ]
     old = tuple(random.sample(NODES, random.choice((1, 1, 2)) if "old_build" in kinds else 0))
+    # Requests come in bursts, mostly for one key, so that writes conflict.
     bursts = [random.uniform(1, DURATION_S - 1) for _ in range(9)]
     requests = []
     for start_s in bursts:
         key = random.choice(KEYS)
         spread_s = random.choice((0.01, 0.05, 3.0))
         for _ in range(random.randint(2, 6)):
-            hot = key if random.random() < 0.7 else random.choice(KEYS)
-            requests.append(_request(random, start_s + random.uniform(0, spread_s), hot, bool(old)))
+            request_key = key if random.random() < 0.7 else random.choice(KEYS)
+            requests.append(
+                _request(random, start_s + random.uniform(0, spread_s), request_key, bool(old))
+            )
     faults = []
     for kind in filter(FAULTS.__contains__, kinds):
         for _ in range(1 if kind == "restore" else random.randint(1, 2)):
@@ -116,9 +119,9 @@ def draw(random: Random, only: Sequence[str] = ()) -> Plan:
             at_s = max(0.5, random.choice(bursts) + random.choice((-4, -1, 0.02)) * random.random())
             at_s = random.choice(bursts) - 0.2 if kind == "polling" else at_s
             lasts_s = min(FAULTS[kind] * random.uniform(0.1, 1), DURATION_S - at_s)
-            # These kinds spare the first node, KEEPER.
-            spared = kind in ("away", "eviction", "disk_loss", "power_loss")
-            faults.append(Fault(at_s, kind, random.choice(NODES[spared:]), max(0.0, lasts_s)))
+            spares_keeper = kind in ("away", "eviction", "disk_loss", "power_loss")
+            targets = NODES[1:] if spares_keeper else NODES
+            faults.append(Fault(at_s, kind, random.choice(targets), max(0.0, lasts_s)))
     chances = {name: random.choice((0.02, 0.1)) for name in CHANCES if name in kinds}
     return Plan(requests, faults, chances, old, careless="careless" in kinds)
 

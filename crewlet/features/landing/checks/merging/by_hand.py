@@ -54,7 +54,7 @@ class MergesByHand:
         for landing in landings:
             base = refs.get(HEADS + landing.base, "")
             is_new = (landing.head, base) not in self._compared
-            if is_new and (merged := await _merged(repository, landing, base)):
+            if is_new and (merged := await _merged_verdict(repository, landing, base)):
                 tip = refs.get(HEADS + landing.branch, landing.head)
                 if tip != landing.head and not await repository.contains(base, tip):
                     merged = merged.with_sentence(sentences.came_late(tip, landing.branch))
@@ -95,11 +95,14 @@ async def is_merged_or_deleted(host: Host, landing: Landing) -> bool:
         refs = await repository.fetch(landing.base, landing.branch)
         if HEADS + landing.branch not in refs:
             return True
-        return await _merged(repository, landing, refs.get(HEADS + landing.base, "")) is not None
+        base = refs.get(HEADS + landing.base, "")
+        return await _merged_verdict(repository, landing, base) is not None
     return False
 
 
-async def _merged(repository: Repository, landing: Landing, base: str) -> CheckResult | None:
+async def _merged_verdict(
+    repository: Repository, landing: Landing, base: str
+) -> CheckResult | None:
     """Return the verdict `merged` if the commit `base` has the work, merged or squashed."""
     if landing.check is None or base in ("", landing.check.base):
         return None
@@ -114,6 +117,7 @@ async def squashed(repository: Repository, landing: Landing, base: str) -> Check
     if landing.check is None or base == landing.check.base:
         return None
     work = MergedWork(repository.clone.path, MergeRecord(landing.head, ""), base)
+    # `outdates` is true if the base lacks the branch's own commits, as after a squash or a rebase.
     if not await work.outdates(landing.head) or not await work.is_on_base():
         return None
     return replace(

@@ -68,7 +68,7 @@ class ClaimGate(StateGate):
             work = await self._without_merged_by_hand(item, handle, work)
             _refuse_over_colleagues(item.key, handle, work)
         is_own = handle in checked and is_work_of(item, handle)
-        if is_own and not self._is_elsewhere(turn, item, work):
+        if is_own and not self._may_be_on_another_branch(turn, item, work):
             return True
         # This is no claim. So it is refused if it would finish the item without a due check.
         for author in _authors(item, work, company):
@@ -81,7 +81,7 @@ class ClaimGate(StateGate):
         self, item: Detail, handle: str, work: list[Work]
     ) -> list[Work]:
         """Leave out the colleagues' branches that a person has merged or deleted with git."""
-        theirs = [one.branch for one in work if _is_colleagues(one, handle)]
+        theirs = [one.branch for one in work if _is_colleagues_passed_work(one, handle)]
         for landing in await LandingStore(self._host.store).of_item(item.id) if theirs else ():
             if landing.branch in theirs and await is_merged_or_deleted(self._host, landing):
                 work = [one for one in work if one.branch != landing.branch]
@@ -119,7 +119,7 @@ class ClaimGate(StateGate):
     async def purged(self, item_id: str) -> None:
         await LandingStore(self._host.store).purge(item_id)
 
-    def _is_elsewhere(self, turn: Turn, item: Detail, work: Sequence[Work]) -> bool:
+    def _may_be_on_another_branch(self, turn: Turn, item: Detail, work: Sequence[Work]) -> bool:
         """Whether the seat's work on the item may be on another branch than this turn's.
 
         That is so if a turn on the item is running now, or if the item has unmerged work elsewhere.
@@ -139,13 +139,13 @@ class ClaimGate(StateGate):
         await record_claim(self._host, turn, key, state)
         if state is None:
             return ""
-        may_wait = spec.merge != "off" and state == "done"
+        may_need_person = spec.merge != "off" and state == "done"
         return (
             f"Noted: {key} moves on once you have answered and your work has passed "
             f"{quoted_command(spec.check)}. Push what is not pushed yet before you answer, "
             "or this call lapses. "
             "Give the result as your answer, because this call posts no comment."
-        ) + (WITHOUT_CHANGE if may_wait else "")
+        ) + (WITHOUT_CHANGE if may_need_person else "")
 
 
 def turn_key_of(log: ConversationLog) -> str:
@@ -162,13 +162,13 @@ async def record_claim(host: Host, turn: Turn, key: str, state: str | None) -> N
     note = CheckNote.of(log)
     if state is None:
         if note.claims.pop(key, None):
-            note.set_back.add(key)
+            note.set_back.add(key)  # unlike `taken_back`, only items that this turn had claimed
         note.progress_at_claim.pop(key, None)
         note.taken_back.add(key)
     else:
         note.claims[key] = state
         note.progress_at_claim[key] = await reading_progress(host, turn, log, key)
-        note.taken_back.discard(NO_ITEM)
+        note.taken_back.discard(NO_ITEM)  # the key of a claim outside the tracker
         note.is_answered = False
     await log.write(note.row())
 
@@ -209,7 +209,7 @@ def _authors(item: Detail, work: Sequence[Work], company: Company) -> list[str]:
     return [item.assignee or "", *(one.seat for one in work if is_by_agent)]
 
 
-def _is_colleagues(work: Work, handle: str) -> bool:
+def _is_colleagues_passed_work(work: Work, handle: str) -> bool:
     """Whether this is another seat's work that has passed its check and could be merged."""
     return work.seat != handle and work.merges and work.verdict == "passed"
 
@@ -220,7 +220,7 @@ def _refuse_over_colleagues(key: str, handle: str, work: Sequence[Work]) -> None
     Only the assignee's branch would be merged, and the colleague's would be left behind.
     """
     for one in work:
-        if _is_colleagues(one, handle):
+        if _is_colleagues_passed_work(one, handle):
             why = f"{key} has passed work of {one.seat} on {one.branch}, which is not merged"
             # A new assignee would go on with this seat's branch, if there is one.
             way = f"if you have pushed nothing, assign it to {one.seat}; else set it to review"
