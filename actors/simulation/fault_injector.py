@@ -1,4 +1,8 @@
-"""Injects the faults of a plan, each at its time, and ends them again."""
+"""Injects the faults of a plan, each at its time, and ends them again.
+
+Each `Decision` of the plan is one fault. After the plan, `heal` ends all faults, and the fleet must
+recover. Scripted tests (drills) then inject single faults with `drill`.
+"""
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
@@ -41,19 +45,19 @@ class FaultInjector:
             self.world.call_at(begun + decision.t, self._inject_and_go_on, decision, left, begun)
 
     def _inject_and_go_on(self, decision: Decision, left: Iterator[Decision], begun: float) -> None:
-        self.befall(decision)
+        self._inject(decision)
         self._schedule_next(left, begun)
 
-    def befall(self, decision: Decision) -> None:
-        """Inject the fault now."""
+    def _inject(self, decision: Decision) -> None:
+        """Carry out the fault now, unless `heal` was called."""
         act = getattr(self, f"_{decision.kind}")
         if not self.healed:
             act(decision)
 
     def drill(self, decision: Decision) -> None:
-        """Inject a fault after the calm has begun."""
+        """Inject a fault although `heal` was called."""
         self.healed = False
-        self.befall(decision)
+        self._inject(decision)
         self.healed = True
 
     def _note(self, decision: Decision) -> None:
@@ -79,6 +83,7 @@ class FaultInjector:
         self.fleet.crash(self._host(decision), decision.length_s, "")
 
     def _failpoint(self, decision: Decision) -> None:
+        """Arm a failpoint, a named place in the code at which the node will crash."""
         self._note(decision)
         self._host(decision).points[decision.text] = int(decision.x), decision.length_s
 
@@ -94,22 +99,22 @@ class FaultInjector:
             self._note(decision)
             host.clock.skew_s += decision.x
 
-    # -- lines ----------------------------------------------------------------------------
+    # -- links ----------------------------------------------------------------------------
 
     def _cut(self, decision: Decision) -> None:
         self._note(decision)
-        self._cut_line(self._host(decision), decision.text, decision.length_s)
+        self._cut_link(self._host(decision), decision.text, decision.length_s)
 
-    def _cut_line(self, host: Host, way: str, length_s: float) -> None:
-        if self.healed:  # a cut of a swizzle that was scheduled before the calm
+    def _cut_link(self, host: Host, way: str, length_s: float) -> None:
+        if self.healed:  # `_swizzle` scheduled this cut before `heal` was called
             return
         ways = ("up", "down") if way == "both" else (way,)
         for one in ways:
             self._cuts[host.index, one] = self._cuts.get((host.index, one), 0) + 1
             setattr(host.line, one, False)
-        self._later(length_s, partial(self._mend_line, host, ways))
+        self._later(length_s, partial(self._restore_link, host, ways))
 
-    def _mend_line(self, host: Host, ways: tuple[str, ...]) -> None:
+    def _restore_link(self, host: Host, ways: tuple[str, ...]) -> None:
         for one in ways:
             left = self._cuts.get((host.index, one), 0) - 1
             self._cuts[host.index, one] = max(0, left)
@@ -117,7 +122,7 @@ class FaultInjector:
                 setattr(host.line, one, True)
         if host.line.up and host.line.down:
             self.fleet.history.add("fault", node=host.name, code="mended")
-            self.fleet.mend(host)
+            self.fleet.mend(host)  # the node's watches catch up
 
     def _swizzle(self, decision: Decision) -> None:
         """Cut every node's link, each at its own time and for its own length."""
@@ -125,7 +130,7 @@ class FaultInjector:
         for host in self.fleet.hosts:
             begin_s = self.fleet.chance.random() * 2.0
             length_s = decision.length_s * self.fleet.chance.uniform(0.3, 1.0)
-            self._later(begin_s, partial(self._cut_line, host, "both", length_s))
+            self._later(begin_s, partial(self._cut_link, host, "both", length_s))
 
     def _slow(self, decision: Decision) -> None:
         self._note(decision)
@@ -230,12 +235,14 @@ class FaultInjector:
 
     def _hold(self, decision: Decision) -> None:
         hold = signals.Hold(OPERATOR)
-        self._brake(decision, "hold", hold, signals.Lift(OPERATOR))
+        self._suspend_inbox(decision, "hold", hold, signals.Lift(OPERATOR))
 
     def _quiesce(self, decision: Decision) -> None:
-        self._brake(decision, "quiesce", signals.Quiesce(), signals.Unquiesce())
+        self._suspend_inbox(decision, "quiesce", signals.Quiesce(), signals.Unquiesce())
 
-    def _brake(self, decision: Decision, name: str, on: signals.Brake, off: signals.Brake) -> None:
+    def _suspend_inbox(
+        self, decision: Decision, name: str, on: signals.Brake, off: signals.Brake
+    ) -> None:
         """Send `on` to the seat's holder now, and `off` when the decision's time is over."""
         seat = self._seat(decision)
         host = self.fleet.holder(seat)
@@ -243,10 +250,13 @@ class FaultInjector:
             return
         self._holds[seat, name] = host
         host.run(partial(self._signal, host, seat, name, on, record_as="hold"))
-        self._later(decision.length_s, partial(self._off, host, host.inc, seat, name, off))
+        self._later(decision.length_s, partial(self._resume_inbox, host, host.inc, seat, name, off))
 
-    def _off(self, host: Host, inc: int, seat: str, name: str, off: signals.Brake) -> None:
-        """End a hold or a quiesce. A node that has restarted since has lost it already."""
+    def _resume_inbox(self, host: Host, inc: int, seat: str, name: str, off: signals.Brake) -> None:
+        """End a hold or a quiesce that was set in the host's incarnation `inc`.
+
+        A node that has restarted since has lost it already.
+        """
         if self._holds.pop((seat, name), None) is None:
             return
         self.fleet.history.add("lift", node=host.name, inc=inc, seat=seat, code=name)
@@ -284,7 +294,7 @@ class FaultInjector:
         """End all faults: lift the holds, repair the links, start the nodes and the broker."""
         for (seat, name), host in list(self._holds.items()):
             off = signals.Lift(OPERATOR) if name == "hold" else signals.Unquiesce()
-            self._off(host, host.inc, seat, name, off)
+            self._resume_inbox(host, host.inc, seat, name, off)
         self.healed = True
         self._cuts.clear()
         for host in self.fleet.hosts:

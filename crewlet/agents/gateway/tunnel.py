@@ -1,4 +1,8 @@
-"""The HTTP proxy of a closed sandbox: `CONNECT` and plain requests, to listed hosts only."""
+"""The HTTP proxy through which a sandbox reaches the network, and only the listed hosts.
+
+It serves `CONNECT` and plain HTTP requests. If the node's environment names a proxy too ("the
+node's own proxy"), the connection goes on through that one.
+"""
 
 import asyncio
 import os
@@ -19,10 +23,15 @@ from crewlet.common import network
 from crewlet.company.hosts import Hosts, is_host, is_loopback, split_port
 
 CONNECT_S: Final = 20.0
-_ADDRESS_S: Final = 5.0
+_PER_ADDRESS_TIMEOUT_S: Final = 5.0
 """After this time the host's next address is tried."""
 
-_OF_THE_PROXY: Final = (b"host", b"connection", b"proxy-connection", b"proxy-authorization")
+_HEADERS_NOT_FORWARDED: Final = (
+    b"host",
+    b"connection",
+    b"proxy-connection",
+    b"proxy-authorization",
+)
 
 type _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -73,7 +82,7 @@ class Tunnels:
                 writer.write(_head(exchange, target, authority, proxy_login or b""))
             # A plain request is sent alone. The node's own proxy would accept further requests on
             # this connection for any host, unchecked.
-            await _join(exchange, reader, writer, whole=is_tunnel)
+            await _copy_both_ways(exchange, reader, writer, is_tunnel=is_tunnel)
         finally:
             writer.transport.abort()
 
@@ -105,7 +114,7 @@ class Tunnels:
             return await _by_proxy(proxy[1], authority if is_tunnel else "")
         for address in admitted[:-1]:
             with suppress(OSError):
-                return await asyncio.wait_for(_open(address, port), _ADDRESS_S), None
+                return await asyncio.wait_for(_open(address, port), _PER_ADDRESS_TIMEOUT_S), None
         return await _open(admitted[-1], port), None
 
 
@@ -147,30 +156,35 @@ async def _by_proxy(url: str, tunnel_to: str) -> tuple[_Streams, bytes]:
 def _head(exchange: Exchange, target: str, authority: str, more: bytes) -> bytes:
     """Build the head of a forwarded plain request. `more` has further header lines."""
     chunked = exchange.header(b"transfer-encoding")
-    dropped = (*_OF_THE_PROXY, b"expect", *([b"content-length"] if chunked else []))
+    dropped = (*_HEADERS_NOT_FORWARDED, b"expect", *([b"content-length"] if chunked else []))
     first = f"{exchange.method} {target} HTTP/1.1\r\nHost: {authority}\r\nConnection: close\r\n"
     lines = (b"%b: %b\r\n" % one for one in exchange.headers if one[0] not in dropped)
     return first.encode("latin-1") + b"".join(lines) + more + b"\r\n"
 
 
-async def _join(
-    exchange: Exchange, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, whole: bool
+async def _copy_both_ways(
+    exchange: Exchange,
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    *,
+    is_tunnel: bool,
 ) -> None:
     """Copy both ways until the host has closed.
 
-    With `whole`, all that the client sends is passed on. Otherwise only this request's body is.
+    A tunnel passes on all that the client sends, and a plain request only its own body.
     """
     client = exchange.client
 
     async def send() -> None:
         with suppress(OSError, RuntimeError, h11.ProtocolError):
-            if whole:
+            if is_tunnel:
                 writer.write(client.http.trailing_data[0])
                 await _copy(client.reader, writer)
                 if writer.can_write_eof():
                     writer.write_eof()
                 return
             await _send_body(exchange, writer)
+            # Close the host's connection when the client hangs up or sends anything more.
             await client.reader.read(1)
         writer.transport.abort()
 

@@ -1,8 +1,10 @@
 """One mailbox of the in-memory broker: its messages, their order and the waiting fetches.
 
-A shared mailbox has JetStream's measured order (ADR 4): the redelivery queue, first in first out,
-precedes new messages. The owner of a leased mailbox keeps the order itself and only reads and
-removes messages here.
+A mailbox is used in one of two ways:
+
+- Shared: any client fetches and settles messages. The order is JetStream's, as measured (ADR 4):
+  the redelivery queue, first in first out, precedes new messages.
+- Leased: one owner reads with `stored`, keeps the order itself, and deletes with `remove`.
 
 One quirk of JetStream is imitated, because it changes that order. The server still knows a fetch
 that its client has ended. It tries the next redelivery on that fetch, fails, and moves the message
@@ -62,8 +64,8 @@ class UnsettledMessage:
     count: int = 0
     due: float | None = None
     """When it is redelivered without a verdict; None while it is queued or stuck."""
-    until: float = 0.0
-    """`due` as the broker stored it. A requeue does not change it."""
+    stored_due: float = 0.0
+    """The last `due`. A requeue clears `due`, and a broker restart restores it from this."""
     queued: bool = False
     timer: asyncio.TimerHandle | None = None
     is_requeue_repeated: Callable[[], bool] = _does_not_repeat
@@ -108,52 +110,64 @@ class MemoryMailbox:
         """What the owner of a leased mailbox recorded last."""
         self.fence_epoch = 0
         """The epoch of the owner that may record attempts."""
-        self._fresh: deque[MailboxMessage] = deque()  # not delivered yet
-        self._again: deque[int] = deque()  # the redelivery queue, as positions
-        self._held: dict[int, UnsettledMessage] = {}  # delivered and not settled, by position
+        self._undelivered: deque[MailboxMessage] = deque()
+        self._redeliveries: deque[int] = deque()  # positions
+        self._unsettled: dict[int, UnsettledMessage] = {}  # delivered ones, by position
         self._waiters: deque[Waiter] = deque()
         self._has_ended_fetch = False  # one that JetStream would still know
 
     @property
     def state(self) -> MailboxState:
-        out = sum(not unsettled.stuck for unsettled in self._held.values())
+        out = sum(not unsettled.stuck for unsettled in self._unsettled.values())
         tried = len(self._tried_positions())
-        return MailboxState(self.mailbox, waiting=len(self._fresh) - tried, in_flight=out + tried)
+        return MailboxState(
+            self.mailbox, waiting=len(self._undelivered) - tried, in_flight=out + tried
+        )
 
     @property
     def size(self) -> int:
         """Number of stored messages, handed out or not."""
-        return len(self._held) + len(self._fresh)
+        return len(self._unsettled) + len(self._undelivered)
 
     def stored(self, after: int, most: int) -> list[MailboxMessage]:
         """The first stored messages above `after`, for the owner of a leased mailbox."""
-        held = sorted((one.mail for one in self._held.values()), key=lambda mail: mail.position)
-        return list(islice((one for one in chain(held, self._fresh) if one.position > after), most))
+        held = sorted(
+            (one.mail for one in self._unsettled.values()), key=lambda mail: mail.position
+        )
+        return list(
+            islice((one for one in chain(held, self._undelivered) if one.position > after), most)
+        )
 
     def remove(self, removal: Removal) -> None:
         """Delete what the owner of a leased mailbox has settled."""
         single = set(removal.single)
-        for position in [one for one in self._held if one <= removal.through or one in single]:
+        for position in [one for one in self._unsettled if one <= removal.through or one in single]:
             self.settle(position)
-        while self._fresh and self._fresh[0].position <= removal.through:
-            self._fresh.popleft()
+        while self._undelivered and self._undelivered[0].position <= removal.through:
+            self._undelivered.popleft()
         if single:
-            self._fresh = deque(one for one in self._fresh if one.position not in single)
+            self._undelivered = deque(
+                one for one in self._undelivered if one.position not in single
+            )
 
     def _tried_positions(self) -> set[int]:
         """Stored positions that the owner of a leased mailbox recorded as tried."""
         recorded = {one.position for one in self.attempts}
-        return recorded.intersection(one.position for one in self._fresh) if recorded else recorded
+        return (
+            recorded.intersection(one.position for one in self._undelivered)
+            if recorded
+            else recorded
+        )
 
     def put(self, mail: MailboxMessage) -> None:
         """Append a message and serve the waiting fetches."""
-        self._fresh.append(mail)
+        self._undelivered.append(mail)
         self.last_position = mail.position
         self.serve()
 
     def put_back(self, mail: MailboxMessage) -> None:
         """Undo the removal of a message."""
-        self._fresh = deque(sorted((*self._fresh, mail), key=lambda one: one.position))
+        self._undelivered = deque(sorted((*self._undelivered, mail), key=lambda one: one.position))
 
     def take(self, most: int) -> list[Delivery]:
         """Deliver up to `most` messages."""
@@ -196,18 +210,18 @@ class MemoryMailbox:
 
     def _attempt_on_ended_fetch(self) -> None:
         """Move a redelivery that was attempted on an ended fetch to the end of its queue."""
-        if self._has_ended_fetch and self.served and (self._again or self._fresh):
+        if self._has_ended_fetch and self.served and (self._redeliveries or self._undelivered):
             self._has_ended_fetch = False
-            self._again.rotate(-1)
+            self._redeliveries.rotate(-1)
 
     def settle(self, position: int) -> bool:
         """Delete a delivered message, whichever client has it now."""
-        unsettled = self._held.pop(position, None)
+        unsettled = self._unsettled.pop(position, None)
         if unsettled is None:
             return False
         unsettled.disarm()
         if unsettled.queued:
-            self._again.remove(position)
+            self._redeliveries.remove(position)
         return True
 
     def retry(self, position: int, delay_s: float) -> None:
@@ -216,11 +230,11 @@ class MemoryMailbox:
         if delay_s <= 0:
             self.hand_back(position)
             return
-        unsettled = self._held.get(position)
+        unsettled = self._unsettled.get(position)
         if unsettled is None or unsettled.stuck:
             return
         if unsettled.queued:
-            self._again.remove(position)
+            self._redeliveries.remove(position)
             unsettled.queued = False
         self._arm(unsettled, max(delay_s, SHORTEST_DELAY_S))
 
@@ -231,14 +245,16 @@ class MemoryMailbox:
 
     def remember(self, position: int, alive: Callable[[], bool]) -> None:
         """Note that a client repeats this requeue after a broker restart while it is `alive`."""
-        if unsettled := self._held.get(position):
+        if unsettled := self._unsettled.get(position):
             unsettled.is_requeue_repeated = alive
 
     @property
     def outstanding(self) -> list[int]:
         """Positions that are in flight, waiting for a retry or requeued, oldest first."""
         self.looked_at()
-        return sorted(position for position, unsettled in self._held.items() if not unsettled.stuck)
+        return sorted(
+            position for position, unsettled in self._unsettled.items() if not unsettled.stuck
+        )
 
     def reclaim(self, spared: Container[int] = ()) -> int:
         """Requeue the outstanding messages by position and return their number. A message that is
@@ -255,36 +271,36 @@ class MemoryMailbox:
         A running client repeats its requeues, by position. The other requeued messages are in
         flight again until their ack window ends or they are reclaimed.
         """
-        lost = sorted(self._again)
-        self._again = deque()
+        lost = sorted(self._redeliveries)
+        self._redeliveries = deque()
         self._has_ended_fetch = False
         for position in lost:
-            unsettled = self._held[position]
+            unsettled = self._unsettled[position]
             if unsettled.is_requeue_repeated():
-                self._again.append(position)
+                self._redeliveries.append(position)
                 continue
             unsettled.queued = False
-            self._arm_at(unsettled, unsettled.until)
+            self._arm_at(unsettled, unsettled.stored_due)
         self._expire()
 
     @property
     def positions(self) -> set[int]:
         """Positions of all messages that are not settled."""
-        return {*self._held, *(mail.position for mail in self._fresh)}
+        return {*self._unsettled, *(mail.position for mail in self._undelivered)}
 
     def stuck(self) -> list[Delivery]:
         """Messages at the delivery limit, oldest first. Empty while any message is in flight."""
         self.looked_at()
-        if not all(unsettled.stuck for unsettled in self._held.values()):
+        if not all(unsettled.stuck for unsettled in self._unsettled.values()):
             return []
-        return [self._delivery(unsettled) for _, unsettled in sorted(self._held.items())]
+        return [self._delivery(unsettled) for _, unsettled in sorted(self._unsettled.items())]
 
     def peek(self, most: int, after: int = 0) -> list[Waiting]:
         """The oldest unsettled messages. Delivers nothing."""
         self.looked_at()
-        mail = [*((one.mail, True) for one in self._held.values())]
+        mail = [*((one.mail, True) for one in self._unsettled.values())]
         tried = self._tried_positions()
-        mail += [(one, one.position in tried) for one in self._fresh]
+        mail += [(one, one.position in tried) for one in self._undelivered]
         mail = [one for one in mail if one[0].position > after]
         mail.sort(key=lambda one: one[0].position)
         return [
@@ -295,27 +311,27 @@ class MemoryMailbox:
     def close(self) -> None:
         """Delete all messages and wake the waiting fetches."""
         self.deleted = True
-        for unsettled in self._held.values():
+        for unsettled in self._unsettled.values():
             unsettled.disarm()
         for waiter in self._waiters:
             waiter.wake()
-        self._fresh.clear()
-        self._again.clear()
-        self._held.clear()
+        self._undelivered.clear()
+        self._redeliveries.clear()
+        self._unsettled.clear()
         self._waiters.clear()
 
     def _next(self) -> UnsettledMessage | None:
         """Take the next message to deliver: a requeued one, or else a new one."""
-        while self._again:
-            unsettled = self._held[self._again.popleft()]
+        while self._redeliveries:
+            unsettled = self._unsettled[self._redeliveries.popleft()]
             unsettled.queued = False
             if unsettled.count < MAX_DELIVER:
                 return unsettled
             # At the limit it stays until it is settled or the mailbox is deleted.
-        if not self._fresh:
+        if not self._undelivered:
             return None
-        mail = self._fresh.popleft()
-        unsettled = self._held[mail.position] = UnsettledMessage(mail)
+        mail = self._undelivered.popleft()
+        unsettled = self._unsettled[mail.position] = UnsettledMessage(mail)
         return unsettled
 
     def _hand_out(self, unsettled: UnsettledMessage) -> Delivery:
@@ -335,12 +351,12 @@ class MemoryMailbox:
         )
 
     def _requeue(self, position: int) -> bool:
-        unsettled = self._held.get(position)
+        unsettled = self._unsettled.get(position)
         if unsettled is None or unsettled.queued or unsettled.stuck:
             return False
         unsettled.disarm()
         unsettled.queued = True
-        self._again.append(position)
+        self._redeliveries.append(position)
         return True
 
     def _arm(self, unsettled: UnsettledMessage, after_s: float) -> None:
@@ -349,7 +365,7 @@ class MemoryMailbox:
 
     def _arm_at(self, unsettled: UnsettledMessage, due: float) -> None:
         unsettled.disarm()
-        unsettled.due = unsettled.until = due
+        unsettled.due = unsettled.stored_due = due
         unsettled.timer = asyncio.get_running_loop().call_at(due, self._expire)
 
     def _expire(self) -> None:
@@ -357,7 +373,7 @@ class MemoryMailbox:
         now = asyncio.get_running_loop().time() + _TICK_S
         due = sorted(
             (unsettled.due, position)
-            for position, unsettled in self._held.items()
+            for position, unsettled in self._unsettled.items()
             if unsettled.due is not None and unsettled.due <= now
         )
         for _, position in due:

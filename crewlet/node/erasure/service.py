@@ -139,7 +139,9 @@ class Erasures:
             blocker.delays.add(handle)
         if not is_leased(messages[0].delivery):
             return Defer(BEING_ERASED, STEP_RETRY_S)
-        if blocker is not None and self._holds_all_turns(blocker, handle):  # none could pass
+        # If no other conversation of the seat could run either, the whole inbox waits. Otherwise
+        # only these messages do. A `Free` outcome costs them no attempt.
+        if blocker is not None and self._holds_all_turns(blocker, handle):
             return FreeDefer(BEING_ERASED, STEP_RETRY_S)
         self._set_aside.add(handle, messages, self.host.tasks.clock.monotonic())
         return FreeNak(BEING_ERASED, delay_s=SET_ASIDE_S)
@@ -165,6 +167,7 @@ class Erasures:
         for one in erasures:
             if any(serves(one.scope, handle, message) for message in mentioned):
                 return one
+        # The conversation has tried to copy from a log that an erasure has frozen.
         if awaited := self._transcripts.awaited_by(handle, messages[0].conversation):
             for one in erasures:
                 if awaited in _log_keys(one.scope):
@@ -253,6 +256,8 @@ class Erasures:
         if erasure.pages != row.pages or erasure.scope.at != row.at:
             erasure.scope = await self._store.scope_of(row)
             erasure.pages = row.pages
+            # A "reader" log has a copy of an erased lesson. A "moved" one shares an erased log's
+            # storage.
             erasure.rewritten = set(erasure.scope.of("reader", "moved"))
         if row.stage == "waiting":
             async with self.host.pace.step():
@@ -280,13 +285,15 @@ class Erasures:
         """
         scope = erasure.scope
         tasks = self.host.tasks
+        # Another node may record the scope's unfinished ("open") messages as handled, so the ledger
+        # must look for those rows in the store.
         for handle, message in scope.of("open"):
             tasks.ledger.expect(handle, [message])
         turns = [work for work in self.turns if _is_in_scope(scope, work)]
         for work in turns:
             work.stop(StopRequest(row.by or HOST, ERASED, voids_answer=True), tasks.turns)
         erasers_stopped = [eraser.stop_here(scope) for eraser in self.host.erasers()]
-        erasure.is_withheld = True
+        erasure.is_withheld = True  # from here on, no turn is given an erased lesson or episode
         # Stop the background packing of these logs, which would write erased rows back.
         is_frozen = self._transcripts.freeze(_log_keys(scope))
         if turns or not all(erasers_stopped):

@@ -1,7 +1,13 @@
-"""Suspends a turn into a long run: writes the run's row, sets the hold, then completes the turn.
+"""Suspends a turn that must wait for something slow, and stores a run that resumes it later.
+
+First the run's row is written, and the seat is held if the run asks for that. Then the turn's
+messages (its triggers) are recorded in the ledger as handled, so that they start no second turn.
 
 If this is interrupted, the row proves that the turn suspended. The node that acquires the seat or
-ends the run then records the triggers in the ledger.
+ends the run then records the triggers.
+
+A handler returns `Suspend` itself. The node creates `Waits`, a subclass, for a handler that has
+reached a durable wait. `runs.waits` keeps those runs.
 """
 
 import asyncio
@@ -104,6 +110,7 @@ class TurnSuspender:
         except StoreUnavailable as error:
             failed(error)
             if opened is not None and isinstance(wait, Waits):
+                # The ledger's write may have succeeded. The run ends only once the ledger shows it.
                 self._services.runs.waits.maybe_recorded(opened.stored.run)
             await asyncio.sleep(WRITE_RETRY_S)  # the same pause before the requeue
             return Defer(reason=UNDECIDED)

@@ -19,7 +19,7 @@ _hand_out = MemoryMailbox._hand_out
 
 def _last_first(box: MemoryMailbox, position: int) -> None:
     if box._requeue(position):
-        box._again.rotate(1)
+        box._redeliveries.rotate(1)
         box.serve()
 
 

@@ -21,8 +21,8 @@ def free_defer(patch: Patches) -> None:
     hand_back = MemoryMailbox.hand_back
 
     def free(box: MemoryMailbox, position: int) -> None:
-        if position in box._held:
-            box._held[position].count -= 1
+        if position in box._unsettled:
+            box._unsettled[position].count -= 1
         hand_back(box, position)
 
     patch.set(MemoryMailbox, "hand_back", free)
@@ -84,7 +84,7 @@ def reclaim_reverses_the_order(patch: Patches) -> None:
 
     def backwards(box: MemoryMailbox, spared: Container[int]) -> int:
         number = reclaim(box, spared)
-        box._again = type(box._again)(sorted(box._again, reverse=True))
+        box._redeliveries = type(box._redeliveries)(sorted(box._redeliveries, reverse=True))
         return number
 
     patch.set(MemoryMailbox, "reclaim", backwards)
@@ -101,7 +101,7 @@ def sweep_takes_messages_in_flight(patch: Patches) -> None:
     """The sweep turns in-flight messages into dead letters."""
 
     def all_held(box: MemoryMailbox) -> Any:
-        return [box._delivery(held) for _, held in sorted(box._held.items())]
+        return [box._delivery(held) for _, held in sorted(box._unsettled.items())]
 
     patch.set(MemoryMailbox, "stuck", all_held)
 

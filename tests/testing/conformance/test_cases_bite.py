@@ -45,12 +45,12 @@ def _retry_at_once(box: MemoryMailbox, position: int, delay_s: float) -> None:
 
 
 def _free_hand_back(box: MemoryMailbox, position: int) -> None:
-    box._held[position].count -= 1
+    box._unsettled[position].count -= 1
     _hand_back(box, position)
 
 
 def _reclaim_backwards(box: MemoryMailbox, spared: Container[int]) -> int:
-    held = sorted(box._held, reverse=True)
+    held = sorted(box._unsettled, reverse=True)
     for position in held:
         box._requeue(position)
     return len(held)
@@ -148,7 +148,7 @@ async def _ask_by_mail(
 
 
 def _sweep_everything(box: MemoryMailbox) -> Any:
-    return [box._delivery(held) for _, held in sorted(box._held.items())]
+    return [box._delivery(held) for _, held in sorted(box._unsettled.items())]
 
 
 _serve, _ask, _stuck = MemoryRequestReply.serve, MemoryClient.ask, MemoryMailbox.stuck

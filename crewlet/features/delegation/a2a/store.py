@@ -58,7 +58,7 @@ class ChannelStore:
         """
         if not is_channel_id(id):
             raise _no_channel(id)
-        # Only a successful write proves that the kept channel is still the stored one.
+        # Only a successful write proves that the cached channel is still the stored one.
         if cached := self._cached.pop(id, None):
             with suppress(ReplyRefused):
                 after = reduce(step, inputs, cached.channel)
@@ -79,9 +79,14 @@ class ChannelStore:
         return updated.value, updated.written
 
     def _cache(self, channel: Channel, revision: int) -> None:
-        """Cache an open channel of `consult`, which may ask hundreds of colleagues at once."""
+        """Cache a channel that a handler's `consult` has opened, until its last write.
+
+        `consult` may ask hundreds of colleagues at once, so each saved read counts.
+        """
         chars = len(channel.brief) + (len(channel.reply.text) if channel.reply else 0)
-        if channel.answer_row is not None and not channel.announced and chars <= MAX_CACHED_CHARS:
+        is_from_consult = channel.answer_row is not None
+        is_finished = channel.announced  # it is closed, and the event of that is recorded
+        if is_from_consult and not is_finished and chars <= MAX_CACHED_CHARS:
             self._cached[channel.id] = StoredChannel(channel, revision)
             if len(self._cached) > MAX_CACHED:
                 del self._cached[next(iter(self._cached))]

@@ -69,7 +69,7 @@ class Drafts:
         self._library = library
         self._editor = editor
         self._lessons = host.use(Lessons)
-        self._from_lessons = asyncio.Lock()
+        self._drafting_lock = asyncio.Lock()
 
     async def from_turns(self, name: str, ids: Sequence[str], caller: Caller) -> Lesson:
         """Propose a skill for the seat of these turns. Raises Refused."""
@@ -79,7 +79,7 @@ class Drafts:
             raise Refused("bad_args", why, exit=2)
         handle = seats.pop()
         share = EVIDENCE_CHARS // len(turns)
-        origin = Version(
+        proposal = Version(
             state="proposed",
             text="",
             source="person",
@@ -94,7 +94,7 @@ class Drafts:
             _transcript_text(await self._entries(id, turn), share) for id, turn in turns.items()
         ]
         evidence = "\n\n".join(f"# A turn\n{text}" for text in texts)
-        return await self._propose(handle, name, origin, evidence, {})
+        return await self._propose(handle, name, proposal, evidence, {})
 
     async def _position(self, id: str) -> tuple[str, Position]:
         """Return the full id of a recorded turn, and what is needed to find its transcript."""
@@ -126,7 +126,7 @@ class Drafts:
         try:
             # One at a time, so that a second call finds the first one's proposal and makes no
             # other.
-            async with self._from_lessons:
+            async with self._drafting_lock:
                 await self._try_from_lessons(handle, tool)
         except (Refused, StoreUnavailable) as error:
             log.info("skill_not_drafted", seat=handle, tool=tool, why=str(error))
@@ -136,11 +136,11 @@ class Drafts:
         active = {row.key: row.active for row in rows if row.active and row.active.tool == tool}
         words = re.findall(r"[a-z0-9]+", f"{handle} {tool}".lower())
         name = "-".join(words)[: skill_file.MAX_NAME].rstrip("-")
-        is_open = any(row.key == DRAFT + name and row.proposal for row in rows)
-        if len(active) < LESSONS_FOR_A_DRAFT or is_open:
+        is_proposed = any(row.key == DRAFT + name and row.proposal for row in rows)
+        if len(active) < LESSONS_FOR_A_DRAFT or is_proposed:
             return
-        chosen = list(active)[: MAX_DRAFT // MAX_TEXT]
-        origin = Version(
+        chosen = list(active)[: MAX_DRAFT // MAX_TEXT]  # as many lessons as surely fit in a draft
+        proposal = Version(
             state="proposed",
             text="",
             source="agent",
@@ -149,19 +149,19 @@ class Drafts:
             quote=f"drafted from {len(chosen)} lessons for {tool}",
             draft=True,
             supersedes=tuple(chosen),
-            made_from=tuple(one for key in chosen for one in _origins(handle, active[key])),
+            made_from=tuple(one for key in chosen for one in _learned_in(handle, active[key])),
         )
         lines = [f"Lessons for the tool {tool}:", *(f"- {active[key].text}" for key in chosen)]
-        await self._propose(handle, name, origin, "\n".join(lines), {TOOLS: tool})
+        await self._propose(handle, name, proposal, "\n".join(lines), {TOOLS: tool})
 
     async def _propose(
-        self, handle: str, name: str, origin: Version, evidence: str, metadata: dict[str, str]
+        self, handle: str, name: str, proposal: Version, evidence: str, metadata: dict[str, str]
     ) -> Lesson:
         """Ask the model for a skill from `evidence`, and store it as a proposal. Raises Refused.
 
-        `origin` is the proposal without its text. `metadata` goes into the skill's front matter.
+        `proposal` has no text yet. `metadata` goes into the skill's front matter.
         """
-        await self._check_room(handle, name, origin)
+        await self._check_storable(handle, name, proposal)
         auxiliary = self._host.use(Auxiliary)
         answer = await auxiliary.ask(handle, "draft", INSTRUCTIONS, evidence, max_tokens=MAX_TOKENS)
         if answer.skipped:
@@ -173,12 +173,14 @@ class Drafts:
                 raise BadSkill(f"it has over {MAX_DRAFT:,} characters")
         except (BadSkill, msgspec.MsgspecError, RecursionError) as error:
             raise Refused("not_now", f"the model's draft is not usable: {error}") from None
-        change = structs.replace(origin, text=text).proposed_to
-        row, _ = await self._lessons.change(handle, DRAFT + name, change, origin.by)
-        publish(self._host, SkillSynthesized(agent_role=handle, turn_id=origin.turn_id, skill=name))
+        change = structs.replace(proposal, text=text).proposed_to
+        row, _ = await self._lessons.change(handle, DRAFT + name, change, proposal.by)
+        publish(
+            self._host, SkillSynthesized(agent_role=handle, turn_id=proposal.turn_id, skill=name)
+        )
         return row
 
-    async def _check_room(self, handle: str, name: str, origin: Version) -> None:
+    async def _check_storable(self, handle: str, name: str, proposal: Version) -> None:
         """Raise Refused if the draft could not be stored, before a model request is paid for."""
         try:
             skill_file.check_name(name)
@@ -189,7 +191,7 @@ class Drafts:
         await self._check_new(name)
         rows = {row.key: row for row in await self._lessons.of_seat(handle)}
         old = rows.pop(DRAFT + name, Lesson(handle=handle, key=DRAFT + name))
-        check_limits(rows.values(), old, old.proposed(origin))
+        check_limits(rows.values(), old, old.proposed(proposal))
 
     async def _check_new(self, name: str, text: str = "") -> None:
         """Raise Refused if a skill has this name, so that a model's draft never replaces one.
@@ -219,7 +221,8 @@ class Drafts:
         publish(self._host, promoted)
 
 
-def _origins(handle: str, lesson: Version) -> list[str]:
+def _learned_in(handle: str, lesson: Version) -> list[str]:
+    """Return the turn and the conversation in which the lesson was learned, where known."""
     return [one for one in (lesson.turn_id, lesson.root_at(handle)) if one]
 
 

@@ -1,4 +1,7 @@
-"""Adds `crewlet undo` to a node: its two operations, and the watch for reverts on each base.
+"""Adds `crewlet undo` to a node, with which a person reverts the merged work of a tracker item.
+
+One operation previews the undo, and one begins it. For each seat that merges, a background task
+also searches the base branch for commits that revert merged work.
 
 The modules that do the work load the tracker, so they are imported on first use.
 """
@@ -30,10 +33,10 @@ if TYPE_CHECKING:
     from crewlet.features.landing.undo.watch import RevertWatch
 
 SEARCH_EVERY_S: Final = 30.0
-"""How often a base is searched for reverts."""
+"""How often a base branch is searched for reverts."""
 
 FIRST_SEARCH_S: Final = 3.0
-"""The wait before the first search, in which the lander loads the seat's landings."""
+"""The wait before the first search, in which the seat's LandingController loads its landings."""
 
 VERBS: Final = Verbs[Host]()
 
@@ -54,7 +57,7 @@ class UndoCommand(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 async def setup(host: Host) -> Parts:
-    watch = Companion("reverts", partial(_watch, host), partial(_merges, host))
+    watch = Companion("reverts", partial(_watch, host), partial(_seat_merges, host))
     return Parts(verbs=VERBS.bound(host), companions=(watch,))
 
 
@@ -70,7 +73,7 @@ async def preview(host: Host, args: UndoOf, caller: Caller) -> Rows:
     from crewlet.features.landing.undo.preview import preview_of
     from crewlet.features.landing.undo.revert import read_undo_request
 
-    with _refusing():
+    with _errors_as_refusals():
         found = await preview_of(host, await read_undo_request(host, args.key))
     yield found
 
@@ -91,11 +94,12 @@ async def undo(host: Host, args: UndoCommand, caller: Caller) -> Rows:
     from crewlet.features.landing.undo.starting import begin
 
     agent_of(host.company(), args.handle)
-    by = _approver(host, args.handle, caller)
-    with _refusing():
+    by = _require_approver(host, args.handle, caller)
+    with _errors_as_refusals():
         wanted = await read_undo_request(host, args.key)
+        # The caller must also be an approver of every other seat whose work is reverted.
         for seat in {one.landing.seat for one in wanted.merges} & host.company().workspaces.keys():
-            _approver(host, seat, caller)
+            _require_approver(host, seat, caller)
         if wanted.merges and (wanted.seat != args.handle or args.shown not in ("", wanted.listing)):
             raise Refused("not_so", f"this is not what the undo of {wanted.key} is now; look again")
         if (controller := _controllers(host).latest(args.handle)) is None:
@@ -104,7 +108,7 @@ async def undo(host: Host, args: UndoCommand, caller: Caller) -> Rows:
     yield begun
 
 
-def _approver(host: Host, seat: str, caller: Caller) -> str:
+def _require_approver(host: Host, seat: str, caller: Caller) -> str:
     """Return the caller's name, if they may decide on the seat's work. Raises Refused."""
     try:
         return verdict_of_approver(host, seat, "yes", caller).by
@@ -116,7 +120,7 @@ def _approver(host: Host, seat: str, caller: Caller) -> str:
 
 
 @contextmanager
-def _refusing() -> Iterator[None]:
+def _errors_as_refusals() -> Iterator[None]:
     try:
         yield
     except LogRefusal as error:
@@ -131,7 +135,7 @@ def _controllers(host: Host) -> LandingControllers:
     return controllers
 
 
-def _merges(host: Host, handle: str) -> bool:
+def _seat_merges(host: Host, handle: str) -> bool:
     return (spec := host.company().workspaces.get(handle)) is not None and spec.merges
 
 
@@ -145,10 +149,10 @@ async def _watch(host: Host, handle: str, lease: SeatLease) -> None:
 
 
 async def _search_once(controller: LandingController, watch: RevertWatch) -> None:
-    """File the item of each revert that a crash has left without one, and search the base."""
+    """Create any tracker item that a revert lacks after a crash, and search the base branch."""
     from crewlet.features.landing.undo.starting import ensure_item
 
-    with suppress(Fenced):  # the task is about to be stopped
+    with suppress(Fenced):  # another node owns the seat now, and this task is about to stop
         for landing in list(controller.landings.values()):
             await ensure_item(controller, landing)
     try:

@@ -1,6 +1,7 @@
-"""Gives the states of items to lists, and the effect of an act to the person who has made it.
+"""Reads the merge states of items, and tells a person how their command has changed them.
 
 An item's merge state says whether its work merges by itself, will ask a person, or is held.
+An `Act` is a stored record of what a person did, such as an approval or an objection.
 """
 
 import asyncio
@@ -38,7 +39,7 @@ class MergeStateService:
         readings: dict[str, StateReading] = {}
         with suppress(*UNREADABLE):
             async with asyncio.timeout(READ_TIMEOUT_S):
-                if len(keys) == 1:  # an item's own page is never behind
+                if len(keys) == 1:  # one item's page skips the cache, so that it is current
                     await read_states(self._host, keys, readings.__setitem__)
                 else:
                     readings = await self.cache.of(keys)
@@ -46,31 +47,36 @@ class MergeStateService:
 
     async def watch(self, verb: str, args: Mapping[str, object]) -> Effect:
         """Read all states before a command. Return a function that says what it changed."""
-        return partial(self._describe_changes, await self._of_all(), verb, args)
+        return partial(self._describe_changes, await self._read_open_items(), verb, args)
 
     async def _describe_changes(
         self, before: Mapping[str, StateReading], verb: str, args: Mapping[str, object]
     ) -> str:
         key, text = str(args.get("key", "")).upper(), str(args.get("text", ""))
-        if verb == "task.cancel":  # the row of a cancelled task is not watched
+        if verb == "task.cancel":  # the cache does not notice a cancel by itself
             self.cache.forget()
         if key in before and sets_automerge(text, key=key):
             await self._wait_for_automerge(key, before[key])
-        after = await self._of_all() if before else {}
-        has_line = sets_automerge(text) or why_no_automerge(text)
-        is_void = verb == "send" and has_line and not args["automerge"]
+        after = await self._read_open_items() if before else {}
+        # `crewlet automerge` in the text of `send` sets nothing, so the person is told of the flag.
+        mentions_automerge = sets_automerge(text) or why_no_automerge(text)
+        is_automerge_ignored = verb == "send" and mentions_automerge and not args["automerge"]
         sentences = (
             effect_of(before, after),
             self._unknown_refused_keys(text, after),
-            is_void and NOT_IN_TASK,
+            is_automerge_ignored and NOT_IN_TASK,
         )
         return " ".join(str(one) for one in sentences if one)
 
     def _unknown_refused_keys(self, text: str, readings: Mapping[str, StateReading]) -> str:
-        """Say which refusals in the text name no open item. `readings` has all open ones."""
+        """Say which `crewlet refuse KEY` commands in the text name no open item.
+
+        `readings` has the open items. If it is empty or at its limit, some may be missing, and
+        nothing is said.
+        """
         keys = refused_keys(text, self._host.company().projects).keys() - readings.keys()
-        is_known = 0 < len(readings) < MAX_ITEMS
-        return no_such_items(sorted(keys)) if keys and is_known else ""
+        has_all_open_items = 0 < len(readings) < MAX_ITEMS
+        return no_such_items(sorted(keys)) if keys and has_all_open_items else ""
 
     async def _wait_for_automerge(self, key: str, before: StateReading) -> None:
         """Wait for the `automerge` of a comment, which is set when the comment is delivered."""
@@ -86,7 +92,7 @@ class MergeStateService:
 
     async def effect_of_act(self, is_part_of_it: Callable[[Act], bool], text: str = "") -> str:
         """Say what a stored act with this text has changed. It may have left several records."""
-        after = await self._of_all()
+        after = await self._read_open_items()
         keys = [key for key, one in after.items() if any(map(is_part_of_it, one.acts))]
         before: dict[str, StateReading] = {}
         with suppress(*UNREADABLE):
@@ -97,9 +103,9 @@ class MergeStateService:
 
     async def catch_up(self) -> None:
         """Read the states that are outdated, so that the next list need not."""
-        await self._of_all()
+        await self._read_open_items()
 
-    async def _of_all(self) -> dict[str, StateReading]:
+    async def _read_open_items(self) -> dict[str, StateReading]:
         """Return the readings of all open items, or none if they cannot be read in time."""
         with suppress(*UNREADABLE):
             async with asyncio.timeout(READ_TIMEOUT_S):

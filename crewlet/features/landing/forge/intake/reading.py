@@ -1,10 +1,13 @@
 """Reads a repository's issues and pull requests, and applies what people did there to the tracker.
 
+A person hands an issue over to an agent by labelling, assigning or reopening it. The issue then has
+an item in the tracker, to which the posts (comments and reviews) of its thread are copied.
+
 Nothing is applied twice. The poll's cursor records the events that are done, and posts.py the
-comments and reviews. Each write also has an id from its event, so a repeat after a crash changes
-nothing.
-filing.py takes the events, copying.py the posts and edits.py what no list has. ages.py decides
-what is too old.
+posts. Each write also has an id from its event, so a repeat after a crash changes nothing.
+
+filing.py applies the events, copying.py copies the posts, and edits.py finds the edits that the
+forge does not list as events. ages.py decides what is too old.
 """
 
 from collections.abc import Sequence
@@ -89,7 +92,8 @@ class Intake:
     async def _record_posts_if_closed(self, thread: Thread) -> None:
         """Note the new posts on a closed item's thread, which get no copy and wake no agent.
 
-        They still count against work that descends from the item.
+        Such a post may be an objection, so it can still stop the merge of work that descends from
+        the item.
         """
         context = self._context
         if (item := await context.item_of(thread.number)) is None or _is_open(item):
@@ -172,7 +176,7 @@ class Intake:
         if item := await self._context.item_of(thread.number):
             edits = EditFinder(self._context, thread, item)
             if _is_open(item):
-                await self._copy_acts(thread, item)
+                await self._copy_objections(thread, item)
                 await edits.copy_text_edits()
             await edits.record_changed_approvals()
         if refusal:
@@ -197,7 +201,9 @@ class Intake:
         elif item is not None and _is_open(item):
             refusal = await self._copy_unread(thread, all_posts, item)
         for one in all_posts:
-            if thread.is_new(one) and not _is_open(item):  # a copy names the other items itself
+            # A post may name other items. Copying it to an open item records that, so only a post
+            # that was not copied is recorded here.
+            if thread.is_new(one) and not _is_open(item):
                 text = issues.whole_text_of(posts.post_of(one))
                 await self._context.record(one, keys_of(text, self._context.company))
             thread.mark_done(one)
@@ -256,7 +262,7 @@ class Intake:
         else:
             await self._links.change(item.id, lambda link: _with_omitted(link, post))
 
-    async def _copy_acts(self, thread: Thread, item: Detail) -> None:
+    async def _copy_objections(self, thread: Thread, item: Detail) -> None:
         """Copy new acts without a text, such as labels, to the item.
 
         They are remembered among the thread's digests, like posts, so that each is copied once.
