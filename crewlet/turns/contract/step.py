@@ -213,7 +213,8 @@ class StepCall:
         if call.is_detached:
             # In a copy of the context, the function could not reset a variable that it has set.
             caller = asyncio.current_task()
-            _start(self._finish(call), caller.get_context() if caller else None)
+            assert caller is not None
+            call.hand_over(caller, _start(self._finish(call), caller.get_context()))
         elif not (ending := _start(self._end(result))).done():
             result = await _caught(asyncio.shield(ending))
         else:

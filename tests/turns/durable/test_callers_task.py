@@ -3,11 +3,13 @@
 import asyncio
 import threading
 from collections import defaultdict
+from contextlib import nullcontext
 from contextvars import ContextVar, copy_context
 
 import anyio
 import pytest
 
+from crewlet.turns.contract.step import Steps, run_step
 from tests.turns.durable.shop import play
 
 pytestmark = pytest.mark.certifies(4370)
@@ -105,3 +107,104 @@ def test_a_step_in_a_thread_obeys_its_own_time_limit_and_outlives_its_callers(tm
         assert len(shop.turns) == 1
 
     play(handler, test, "jetstream", tmp_path)
+
+
+class OneStep(Steps):
+    """`end` gets the step's stored value, or the class of its error."""
+
+    def __init__(self):
+        super().__init__("dev", {"e": ["t"]})
+        self.end = asyncio.get_running_loop().create_future()
+
+    async def finish(self, step, value):
+        self.end.set_result(value)
+        return value
+
+    async def abort(self, step, error):
+        self.end.set_result(type(error))
+
+
+@pytest.mark.certifies(4372)
+@pytest.mark.parametrize("yields_between", [-2, -1, 0, 1, 2, 3, 9])
+def test_the_time_limit_of_a_step_in_a_thread_never_cancels_its_handler(yields_between):
+    """The handler's limit ends first, or the step's if `yields_between` is negative."""
+    released = threading.Event()
+
+    async def handler():
+        steps, loop = OneStep(), asyncio.get_running_loop()
+        outer, outer_context = asyncio.timeout(None), copy_context()
+
+        def after(yields, limit, context):
+            if yields > 0:
+                loop.call_soon(after, yields - 1, limit, context)
+            else:
+                loop.call_soon(limit.reschedule, 0, context=context)
+
+        async def pay(key):
+            async with asyncio.timeout(None) as inner:
+                limits = [(outer, outer_context), (inner, copy_context())]
+                first, second = limits[::-1] if yields_between < 0 else limits
+                after(0, *first)
+                after(max(yields_between, -1 - yields_between), *second)
+                await asyncio.to_thread(released.wait, 30)
+
+        try:
+            with pytest.raises(TimeoutError):
+                async with outer:
+                    await run_step(steps, "pay", pay, None, "")
+                    await loop.create_future()
+            assert await steps.end in (TimeoutError, asyncio.CancelledError)
+            assert yields_between < 2 or steps.end.result() is TimeoutError
+            assert not asyncio.current_task().cancelling()
+        finally:
+            released.set()
+
+    asyncio.run(handler())
+
+
+@pytest.mark.certifies(4372)
+def test_the_task_group_of_a_step_in_a_thread_never_cancels_its_handler():
+    released, fails = threading.Event(), asyncio.Event()
+
+    async def beat():
+        await fails.wait()
+        raise OSError
+
+    async def pay(key):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(beat())
+            await asyncio.to_thread(released.wait, 30)
+
+    async def handler():
+        steps = OneStep()
+        try:
+            with pytest.raises(TimeoutError):
+                async with asyncio.timeout(0):
+                    await run_step(steps, "pay", pay, None, "")
+            fails.set()
+            assert await steps.end is ExceptionGroup
+        finally:
+            released.set()
+
+    asyncio.run(handler())
+
+
+@pytest.mark.certifies(4372)
+@pytest.mark.parametrize(("has_scope", "end"), [(True, asyncio.CancelledError), (False, b"true")])
+def test_a_step_in_a_thread_leaves_no_cancel_scope_in_its_handler(has_scope, end):
+    released = threading.Event()
+
+    async def pay(key):
+        with anyio.CancelScope() if has_scope else nullcontext():
+            return await asyncio.to_thread(released.wait, 30)
+
+    async def handler():
+        steps = OneStep()
+        try:
+            with pytest.raises(TimeoutError), anyio.fail_after(0):
+                await run_step(steps, "pay", pay, None, "")
+        finally:
+            released.set()
+        assert await steps.end == end
+
+    asyncio.run(handler())
