@@ -6,9 +6,11 @@ row instead, and `timers` puts it into the inbox when it is due.
 
 import asyncio
 import hashlib
+import json
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from datetime import timedelta
+from operator import itemgetter
 from typing import Final
 
 from msgspec import UNSET, structs
@@ -176,8 +178,27 @@ def _row_of(handle: str, task: Event) -> TaskRow:
 
 def _digest(task: Event) -> str:
     """Return a digest of the task's id, conversation and text, which a repeated send must match."""
-    parts = (task.id, conversation_identity(task), task.value("text", str, ""))
+    parts = (task.id, conversation_identity(task), _comparable(task.value("text", str, "")))
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32]
+
+
+def _comparable(text: str) -> str:
+    """Return a form of the text that is the same for each order of the keys in its JSON.
+
+    A sender's repeat may build an equal dict in another order. Numbers stay as they are written,
+    and a repeated key keeps each value, so that no two different values get one form.
+    """
+    if not text.lstrip().startswith(("{", "[")):
+        return text
+    try:
+        data = json.loads(
+            text,
+            object_pairs_hook=lambda pairs: {"pairs": sorted(pairs, key=itemgetter(0))},
+            parse_float=lambda digits: {"number": digits},
+        )
+        return json.dumps(data)
+    except ValueError, RecursionError:
+        return text
 
 
 def _check_repeat(task: Event, first_digest: str) -> None:

@@ -326,6 +326,35 @@ def test_an_id_names_one_task(delay_s, broker, tmp_path):
     play(handler, test, broker, tmp_path)
 
 
+@pytest.mark.certifies(4373)
+@pytest.mark.parametrize("delay_s", [0, 5])
+def test_a_repeat_may_have_its_keys_in_another_order(delay_s):
+    async def handler(shop, turn):
+        return turn.text
+
+    async def test(shop):
+        await shop.far.send("dev", {"b": [{"y": 1.5, "x": 2}], "a": 1}, id="7", delay_s=delay_s)
+        answer = await shop.far.request("dev", {"a": 1, "b": [{"x": 2, "y": 1.5}]}, id="7")
+        assert answer == '{"b":[{"y":1.5,"x":2}],"a":1}'
+        others = [
+            ("[1,2]", "[2,1]"),
+            ('{"a":1}', '{"a":"1"}'),
+            ('{"a":1}', '{"a":true}'),
+            ('{"a":1}', '[["a",1]]'),
+            ('{"a":0.10000000000000000001}', '{"a":0.1}'),
+            ('{"a":1,"a":2}', '{"a":2}'),
+            ('{"a":"\\ud800"}', '{"a":"\\ud801"}'),
+            ("{a", "{b"),
+            ("[" * 5_000 + "]" * 5_000, "[]"),
+        ]
+        for number, (first, other) in enumerate(others):
+            await shop.far.send("dev", first, id=f"n{number}", delay_s=delay_s)
+            with pytest.raises(NodeRefused, match="another text or conversation"):
+                await shop.far.send("dev", other, id=f"n{number}")
+
+    play(handler, test)
+
+
 @pytest.mark.certifies(3612)
 def test_an_answer_that_a_run_has_not_taken_stays_in_its_conversation():
     async def handler(shop, turn):
