@@ -63,7 +63,8 @@ def as_json(value: object, shape: Any = OWN_TYPES) -> bytes:
         if not loss:
             return data
         cause = f"a value that would not come back equal from JSON: {loss}"
-        problem = Changed(f"{cause} (use plain data instead, such as a dict)")
+        untyped = "" if shape in (None, OWN_TYPES) else ", without `type=`"
+        problem = Changed(f"{cause} (use plain data instead, such as a dict{untyped})")
     raise problem  # outside `except`, so that the first error, which may quote the value, is gone
 
 

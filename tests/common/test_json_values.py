@@ -180,6 +180,12 @@ def test_a_step_whose_value_would_change_fails_and_names_the_part(value, shape, 
     assert why in str(caught.value) and "hunter2" not in str(caught.value)
 
 
+def test_the_advice_for_a_dict_that_would_change_works():
+    with pytest.raises(StepFailed, match="without `type=`"):
+        step(lambda key: {"at": NOON}, dict)
+    assert step(lambda key: {"at": NOON}, None) == {"at": NOON.isoformat()}
+
+
 @pytest.mark.parametrize(
     ("value", "why"), [*LOST, (ReadOtherwise(Amount=3), "`ReadOtherwise.amount`")]
 )

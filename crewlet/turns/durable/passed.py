@@ -279,7 +279,8 @@ class PassedErrors:
             return None
         reason = (
             f"the step {final.name!r} raised, and a later step had finished when that error left "
-            f"the handler; a retry of the task runs {final.name!r} again: {raised(error).reason}"
+            f"the handler; a retry of the task runs {final.name!r} again (to need none, retry "
+            f"inside the step's function): {raised(error).reason}"
         )
         return Nak(reason_of(reason), retry=False)
 

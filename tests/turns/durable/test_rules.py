@@ -355,6 +355,25 @@ def test_a_repeat_may_have_its_keys_in_another_order(delay_s):
     play(handler, test)
 
 
+@pytest.mark.certifies(3608)
+def test_a_failure_after_a_step_in_finally_says_how_to_have_a_retry():
+    def charge(key):
+        raise ConnectionError("down")
+
+    async def handler(shop, turn):
+        try:
+            return await turn.step("charge", charge)
+        finally:
+            await turn.step("audit", shop.effect("audit"))
+
+    async def test(shop):
+        with pytest.raises(TaskFailed, match=r"'charge' raised.*retry inside the step's function"):
+            await shop.far.request("dev", "x", id="7")
+        assert len(shop.turns) == 1
+
+    play(handler, test)
+
+
 @pytest.mark.certifies(3612)
 def test_an_answer_that_a_run_has_not_taken_stays_in_its_conversation():
     async def handler(shop, turn):
