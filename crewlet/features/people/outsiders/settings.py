@@ -107,6 +107,20 @@ def notes(company: Company) -> Iterator[str]:
                 f"and that turn gets {gets or 'no tools for the data of the company'}{more}"
             )
     yield from _closed_for(company, company.agents())
+    yield from _programs_without_checkout(company)
+
+
+def _programs_without_checkout(company: Company) -> Iterator[str]:
+    """Name each program that no turn gives a checkout. It may inherit a key meant for agents."""
+    for seat in company.agents():
+        handler = company.handler_of(seat)
+        _, tools = settings_of(company, seat).get("workspace.tools", ("", ""))
+        if handler and handler.program and tools in ("read", "none"):
+            yield (
+                f"the program of {seat.handle} gets no checkout and none of its own tools, because "
+                f"`workspace.tools` is `{tools}`; to give it both, add `tools: private` to that "
+                "seat's `workspace`"
+            )
 
 
 def _sources_of(company: Company, seat: Seat) -> Iterator[str]:

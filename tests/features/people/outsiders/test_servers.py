@@ -74,3 +74,13 @@ def test_only_check_names_them_if_a_stranger_can_come_only_through_a_caller():
     assert closed_by_default(company) == []
     server, program = notes(company)
     assert "`insiders: []`" in server and "`tools: all`" in program
+
+
+@pytest.mark.certifies(4374)
+@pytest.mark.parametrize("tools", ["read", "none"])
+def test_check_names_a_program_that_inherits_no_checkout(tools):
+    top = {"workspace": REPO | {"tools": tools}}
+    assert list(notes(company_with(top, workspace={"tools": "private"}))) == [
+        f"the program of ops gets no checkout and none of its own tools, because `workspace.tools` "
+        f"is `{tools}`; to give it both, add `tools: private` to that seat's `workspace`"
+    ]
