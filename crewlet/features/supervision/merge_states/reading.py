@@ -65,7 +65,7 @@ class _TrackingCache(ReadCache):
         self._watched = watched
 
     async def load_ancestries(self, keys: Sequence[str]) -> None:
-        self._keep(await self.read(ANCESTRIES, Names(names=tuple(keys))))
+        self._cache_ancestry(await self.read(ANCESTRIES, Names(names=tuple(keys))))
 
     @override
     async def ancestry(self, key: str) -> list[TracedItem]:
