@@ -49,7 +49,7 @@ class StepContext(Colleagues, Protocol):
 
 
 def is_interrupted(steps: TaskSteps, key: str) -> bool:
-    """Whether a step with `undo=` was called, and has neither returned nor raised."""
+    """Whether a step with `undo=` has no value, and a call that neither returned nor raised."""
     return key not in steps.keys and steps.tries(key, "begun") > steps.tries(key, "failed")
 
 
@@ -68,7 +68,7 @@ class AttemptSteps(Steps):
         self._running: dict[str, float] = {}
         """The monotonic start of each running step, by its idempotency key."""
         self._rows: dict[str, TaskSteps] = {}  # the stored rows, by task id
-        self._undoable: set[str] = set()  # the idempotency keys of the steps with `undo=`
+        self._noted: set[str] = set()  # the idempotency keys of the calls with a row `begun-N`
         self._open: dict[str, OpenWait] = {}  # the waits that lack their value, by name
         self._one_ended = asyncio.Event()
         self._has_run_a_step = False
@@ -88,9 +88,10 @@ class AttemptSteps(Steps):
                 stored = await self.journal.read(steps, row_key, name)
                 return BegunStep(task, name, key, stored.value)
             await self._check_may_begin(steps, name)
-            if undo is not None:
+            # The error of a repeat does not show that the interrupted call had no effect.
+            if undo is not None and not is_interrupted(steps, row_key):
                 await self._note_call(steps, name, row_key)
-                self._undoable.add(key)
+                self._noted.add(key)
             return self._run(BegunStep(task, name, key), f"runs the step {name}")
 
     @contextmanager
@@ -123,8 +124,6 @@ class AttemptSteps(Steps):
 
     async def _note_call(self, steps: TaskSteps, name: str, row_key: str) -> None:
         """Store that a step with `undo=` is called, so that a crash cannot hide its effect."""
-        if is_interrupted(steps, row_key):
-            return
         event = self._event_of(steps.task)
         await self.journal.keep_event(steps, event)
         key = f"{row_key}.begun-{steps.tries(row_key, 'begun')}"
@@ -158,7 +157,6 @@ class AttemptSteps(Steps):
         self._rows[steps.task] = steps
         await self._check_may_begin(None, name)
         key = step_key(self._handle, steps.task, steps.since, name)
-        self._undoable.add(key)
         return self._run(BegunStep(steps.task, name, key), f"runs the step {name}")
 
     async def begin_undo(self, steps: TaskSteps, name: str) -> BegunStep:
@@ -188,7 +186,7 @@ class AttemptSteps(Steps):
     async def abort(self, step: BegunStep, error: BaseException) -> None:
         try:
             # A call that was cancelled may have had its effect, so it counts as interrupted.
-            if step.key in self._undoable and isinstance(error, Exception):
+            if step.key in self._noted and isinstance(error, Exception):
                 await self._note_failure(self._rows[step.task], step.name)
         finally:
             self._leave(step)

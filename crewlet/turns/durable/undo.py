@@ -5,7 +5,8 @@ any attempt, until it has passed each of those functions. No new step begins.
 
 A step with `undo=` that was interrupted, by a crash, a timeout or its `TaskGroup`, may have had its
 effect. It runs again with the same key, which gives its value, and is then undone too. That call
-comes after the handler's, whose own timeout or group would interrupt it again.
+comes after the handler's, whose own timeout or group would interrupt it again. If it raises,
+the first call's effect is still unknown, so the turn fails as it does for an undo that raises.
 """
 
 import asyncio
@@ -82,10 +83,11 @@ class Replay(AttemptSteps):
 
 
 async def undo_all(
-    attempt: AttemptSteps, task: str, found: Mapping[str, Undo], within_s: float
+    attempt: AttemptSteps, task: str, found: Mapping[str, Undo], within_s: float, *, is_last: bool
 ) -> Outcome | None:
     """Call the undo of each step, the latest first. Return None, or why the turn must be retried.
 
+    The other steps wait for an interrupted one, unless this attempt `is_last`.
     Raises TurnStopped, and the failures of the attempt's journal.
     """
     journal = attempt.journal
@@ -96,9 +98,14 @@ async def undo_all(
     if lost := [name for key, name in names.items() if key not in found]:
         return nak(f"cannot undo the step {lost[0]!r}: the handler did not come to its `undo=`")
     deadline = asyncio.get_running_loop().time() + within_s
+    # A repeat that hangs in the last attempt must leave time to undo the other steps.
+    repeats_end = deadline - within_s / 2 if is_last else deadline
+    unknown = None
     for key in sorted(names.keys() - steps.keys):
-        if failure := await _run_again(attempt, steps, names[key], found[key], deadline):
+        failure = await _run_again(attempt, steps, names[key], found[key], repeats_end)
+        if failure and not is_last:
             return failure
+        unknown = unknown or failure
     finished = {
         key: await journal.read(steps, key, names[key]) for key in names.keys() & steps.keys
     }
@@ -116,13 +123,13 @@ async def undo_all(
         except (Exception, SystemExit) as error:
             failure = nak(f"the undo of the step {name!r} failed: {raised(error).reason}")
             return blocked_by(error) or failure
-    return None
+    return unknown
 
 
 async def _run_again(
     attempt: AttemptSteps, steps: TaskSteps, name: str, undo: Undo, deadline: float
 ) -> Outcome | None:
-    """Run an interrupted step to its end. If it raises, it has no value and is not undone."""
+    """Run an interrupted step to its end. Return the failure if it still has no value."""
     step = await attempt.begin_again(steps, name)
     call = partial(_call, undo.step_function, blocks=undo.blocks)
     try:
@@ -131,8 +138,10 @@ async def _run_again(
     except TurnStopped:
         raise
     except (Exception, SystemExit) as error:
-        if is_interrupted(steps, steps.key_of(name)):
-            return nak(f"cannot undo the step {name!r}, which did not end: {raised(error).reason}")
+        return nak(
+            f"cannot undo the step {name!r}, which was interrupted and may have had its effect: "
+            f"its repeat failed: {raised(error).reason}"
+        )
     return None
 
 

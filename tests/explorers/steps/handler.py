@@ -262,6 +262,10 @@ class Attempt:
         may_have_run = name in world.running or any(it is not self for it in world.called[name])
         if world.cancel_confirmed and not may_have_run:
             world.wrong.append(f"{name} has begun after the cancel")
+        if name in world.running or any(
+            it._process is not self._process for it in world.called[name]
+        ):
+            world.interrupted.add(name)
         world.running.add(name)
 
     async def _undo(self, name: str, key: str, value: object) -> None:

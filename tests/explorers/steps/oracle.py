@@ -55,10 +55,23 @@ def judge(world: World, result: Result) -> list[str]:
     wrong = [*world.wrong, *_wrong_signals(world), *_wrong_order(world)]
     if world.ended_by_cancel and result.end != "cancelled":
         wrong.append(f"`cancel` said that the task has ended, but it is {result.end}")
+    if _names_an_unknown_outcome(world, result):
+        result = Result("cancelled")  # each other step must have been undone
     runs = PlainRuns(world, result)
     if not any(map(runs.fits, runs.block(world.program, "", Path(), may_be_cut=False))):
         wrong.append(f"no plain run has {result} and the effects {dict(world.effects)}")
     return wrong
+
+
+def _names_an_unknown_outcome(world: World, result: Result) -> bool:
+    """Whether the task has failed for an interrupted step whose repeats were declined."""
+    return result.end == "failed" and any(
+        f"cannot undo the step {name!r}" in result.answer for name in _declined_repeats(world)
+    )
+
+
+def _declined_repeats(world: World) -> set[str]:
+    return world.interrupted & {call.partition("#")[0] for call in +world.declined}
 
 
 def _wrong_signals(world: World) -> Iterator[str]:
@@ -72,6 +85,9 @@ def _wrong_order(world: World) -> Iterator[str]:
     concurrent = {name.split(".")[0] for name in _concurrent(world.program)}
     undone = [name for name in world.undone if name.split(".")[0] not in concurrent]
     finished = [name for name, _ in p.statements(world.program) if name in undone]
+    # A step whose repeat has given the handler an error finishes only in the undo, and so last.
+    late = _declined_repeats(world) - world.values.keys()
+    finished.sort(key=lambda name: (name in late) and len(undone) - undone.index(name))
     if undone != finished[::-1]:
         yield f"the steps were undone in the order {world.undone}"
 
@@ -152,6 +168,7 @@ class PlainRuns:
     def _step(self, step: p.Step, name: str, path: Path, may_be_cut: bool) -> Iterator[Path]:
         world = self._world
         results = []
+        errors = []
         # A crash or a cancel can cut a step that has no `undo`. One with it is ended, and undone.
         may_break_off = world.cancel_sent and name in world.running
         has_agent = any(isinstance(call, p.Agent | p.Charge | p.Ask) for call in step.calls)
@@ -160,7 +177,8 @@ class PlainRuns:
             label = f"{name}#{place}"
             if isinstance(call, p.Effect) and world.declined[label]:
                 is_lasting = call.fails == p.ALWAYS
-                yield replace(path, error=f"{label} was declined with 402", is_lasting=is_lasting)
+                errors.append(f"{label} was declined with 402")
+                yield replace(path, error=errors[-1], is_lasting=is_lasting)
                 if may_be_cut and is_undone:
                     yield replace(path, error=HALTED)
             if isinstance(call, p.Effect) and world.declined[label] < call.fails:
@@ -173,6 +191,8 @@ class PlainRuns:
                 yield replace(path, error=STOPPED, stop=STOPPED)
         if may_be_cut and is_undone:  # another branch has cut it, and the undo has ended it
             yield replace(path, error=HALTED, undoable=(*path.undoable, name))
+        if is_undone and name in world.interrupted:  # the handler got the error of its repeat
+            yield from (replace(path, error=it, undoable=(*path.undoable, name)) for it in errors)
         if step.shape in p.LOSSY:
             yield replace(path, error=UNFIT, stop=UNFIT)
         value = p.SHAPES[step.shape][1] if step.shape else results

@@ -8,6 +8,7 @@ from tests.explorers import explore
 from tests.explorers.steps.machine import Machine
 from tests.explorers.steps.oracle import Result, judge
 from tests.explorers.steps.program import (
+    ALWAYS,
     Agent,
     Ask,
     Charge,
@@ -108,6 +109,16 @@ def test_a_cancelled_task_ends_if_its_stop_has_made_a_group_cancel_a_step():
     check(program, 1, "ada", [Act("hand_off"), Act("cancel", at=10)])
 
 
+@pytest.mark.certifies(4384)
+@pytest.mark.parametrize(("fails", "end", "undos"), [(1, "cancelled", 3), (ALWAYS, "failed", 2)])
+def test_a_cancel_after_the_handler_has_gone_past_the_error_of_a_repeat(fails, end, undos):
+    card = Step("card", (*[Effect()] * 10, Effect(fails=fails)), undo=True)
+    fallback = Try((card,), "Declined", (Step("invoice", undo=True),))
+    acts = [Act("pass_time", seconds=0.5), Act("crash"), Act("pass_time", seconds=120)]
+    tally = check((Step("hotel", undo=True), fallback, Wait("wait1")), acts=[*acts, Act("cancel")])
+    assert (tally[f"tasks {end}"], tally["undos"]) == (1, undos)
+
+
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_a_seed_finds_nothing(seed):
@@ -157,3 +168,14 @@ def test_the_oracle_wants_each_effect_of_a_cancelled_task_undone():
 
     assert not wrong("a#0", "undo a") and not wrong()
     assert wrong("a#0") and wrong("undo a") and wrong("a#0", "undo a", cancel_sent=False)
+
+
+def test_the_oracle_takes_an_unknown_outcome_only_of_an_interrupted_step_and_after_the_undos():
+    def wrong(*effects, interrupted):
+        program = (Step("a", undo=True), Step("b", (Effect(fails=ALWAYS),), undo=True))
+        world = seen(program, *effects, cancel_sent=True, interrupted=interrupted)
+        world.declined["b#0"] = 1
+        return judge(world, Result("failed", "cannot undo the step 'b'"))
+
+    assert not wrong("a#0", "undo a", interrupted={"b"})
+    assert wrong("a#0", interrupted={"b"}) and wrong("a#0", "undo a", interrupted=set())

@@ -34,6 +34,8 @@ class World:
     """The steps whose function has begun, and which have given the handler no value or error."""
     called: dict[str, list[object]] = field(default_factory=lambda: defaultdict(list))
     """For each step with an `undo`, the attempts that have come to it before a confirmed cancel."""
+    interrupted: set[str] = field(default_factory=set)
+    """The steps that have begun again although an earlier call may have had no end."""
     cancel_sent: bool = False
     cancel_confirmed: bool = False
     ended_by_cancel: bool = False

@@ -1,6 +1,7 @@
 """What a cancel does to a task with steps: `undo=`, and a colleague's late reply."""
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 
@@ -208,3 +209,53 @@ def test_a_step_that_the_handlers_own_timeout_has_cut_is_finished_and_undone(goe
         assert len(set(shop.keys["card"])) == 1
 
     play(handler, test)
+
+
+def paying(outages):
+    """A crash cuts the first call of `pay`, and so many later ones raise."""
+
+    async def handler(shop, turn):
+        async def pay(key):
+            shop.keys["pay"].append(key)
+            if shop.calls["pay"] == 1:
+                await asyncio.Future()
+            if shop.calls["pay"] <= 1 + outages and not shop.go.is_set():
+                raise ConnectionError("the bank is down")
+            return "receipt"
+
+        await turn.step("hotel", shop.effect("hotel"), undo=shop.undo("hotel"))
+        with suppress(ConnectionError):
+            await turn.step("pay", pay, undo=shop.undo("pay"))
+        await turn.wait("manager")
+
+    return handler
+
+
+@pytest.mark.parametrize("outages", [1, 100])
+@pytest.mark.parametrize("cancel", ["before the repeat", "after the repeat"])
+@pytest.mark.certifies(4384)
+def test_an_interrupted_step_whose_repeat_raises_is_not_taken_for_undone(cancel, outages):
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a")
+        await shop.called("pay")
+        if cancel == "before the repeat":
+            await shop.far.cancel("dev", "a")
+        await shop.far.drain(1)
+        await shop.restart()
+        if cancel == "after the repeat":
+            await shop.waits("a")
+            await shop.far.cancel("dev", "a")
+        status = await shop.reaches("a", "failed")
+        undone = [("pay", "receipt"), ("hotel", None)]
+        if outages > 1:
+            assert (status.outcome, shop.undone) == ("dead_letter", [("hotel", None)])
+            assert "the step 'pay'" in status.reason
+            assert "the bank is down" in status.reason
+            shop.go.set()
+            await shop.far.retry("dev", "a")
+            await shop.drained()
+            undone.reverse()
+        assert ((await shop.far.status("dev", "a")).reason, shop.undone) == ("cancelled", undone)
+        assert len(set(shop.keys["pay"])) == 1
+
+    play(paying(outages), test)
