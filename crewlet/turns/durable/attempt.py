@@ -11,6 +11,7 @@ A wait whose value is missing ends the attempt by raising `Waiting`, once no oth
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Protocol
 
 import msgspec
@@ -21,14 +22,15 @@ from crewlet.errors import CrewletError, StepFailed, TurnStopped
 from crewlet.events import Event
 from crewlet.events.ids import derived_id
 from crewlet.turns.contract.outcomes import Unusable, errors_in, reason_of
-from crewlet.turns.contract.step import BegunStep, Steps, Undo, current_step, step_key
+from crewlet.turns.contract.step import HANDLER_TASK, BegunStep, Steps, Undo, current_step, step_key
 from crewlet.turns.contract.turn import Defer, Misconfigured, Nak, Outcome, Unavailable
 from crewlet.turns.contract.waits import ConsultRefused, OpenWait, Waiting, WaitRequest, wait_run_id
 from crewlet.turns.durable.journal import Journal, event_key
 from crewlet.turns.durable.passed import PassedErrors
 from crewlet.turns.durable.pausing import PauseTracker
+from crewlet.turns.durable.races import NOT_ENDED, Races, is_racer
 from crewlet.turns.durable.rows import TaskSteps
-from crewlet.turns.durable.waits import Colleagues, Waits, values_of
+from crewlet.turns.durable.waits import Colleagues, Waits, ended_at, values_of
 from crewlet.turns.pending import PendingTurn
 
 
@@ -65,6 +67,7 @@ class AttemptSteps(Steps):
         self._context = context
         self._errors = PassedErrors(journal)  # replays the errors that the handler has caught
         self._pausing = PauseTracker()  # decides when a wait ends the attempt
+        self._races = Races(journal, self._errors, self._pausing)
         self._running: dict[str, float] = {}
         """The monotonic start of each running step, by its idempotency key."""
         self._rows: dict[str, TaskSteps] = {}  # the stored rows, by task id
@@ -86,7 +89,12 @@ class AttemptSteps(Steps):
             if row_key in steps.keys:
                 self._errors.finished(row_key)
                 stored = await self.journal.read(steps, row_key, name)
+                if is_racer():
+                    await self._races.take_turn(row_key, stored.row.at)
                 return BegunStep(task, name, key, stored.value)
+            if steps.keys and is_racer():  # its repeat must not overtake a stored winner
+                await self._races.take_turn(row_key, NOT_ENDED)
+            await self._races.go_ahead(steps, name)
             await self._check_may_begin(steps, name)
             # The error of a repeat does not show that the interrupted call had no effect.
             if undo is not None and not is_interrupted(steps, row_key):
@@ -118,7 +126,12 @@ class AttemptSteps(Steps):
         self.check_may_act()
         steps = self._rows[task] = await self.journal.of(task)
         row_key = steps.key_of(name)
+        self._races.reach(row_key)
         await self._errors.go_past(row_key)
+        error_key = f"{row_key}.raised-{steps.tries(row_key, 'forgotten')}"
+        if error_key in steps.keys and is_racer():
+            stored = await self.journal.read(steps, error_key, name)
+            await self._races.take_turn(row_key, stored.row.at)
         await self._errors.raise_stored(steps, name, row_key)
         return steps, row_key
 
@@ -201,9 +214,15 @@ class AttemptSteps(Steps):
 
     async def wait(self, wanted: WaitRequest) -> Mapping[str, bytes]:
         task = self._claim_wait(wanted)
+        with self._races.waiting(wanted.name):
+            return await self._wait(task, wanted)
+
+    async def _wait(self, task: str, wanted: WaitRequest) -> Mapping[str, bytes]:
         with self._arriving(task, wanted.name):
             steps, row_key = await self._arrive(task, wanted.name)
             found = await self._values(steps, wanted)
+            if not isinstance(found, OpenWait) and asyncio.current_task() is not HANDLER_TASK.get():
+                await self._end_in_order(steps, wanted, len(found))
         if not isinstance(found, OpenWait):
             self._errors.finished(row_key)
             return found
@@ -216,10 +235,20 @@ class AttemptSteps(Steps):
                 self._errors.received(steps, wanted.name, cancellation)
             raise
 
+    async def _end_in_order(self, steps: TaskSteps, request: WaitRequest, count: int) -> None:
+        await self._races.stay_behind(steps, request.name)
+        if is_racer():
+            at = await self.journal.retried(partial(ended_at, steps, request, count), request.name)
+            if at is not None:
+                await self._races.take_turn(steps.key_of(request.name), at)
+
     async def _values(
         self, steps: TaskSteps, request: WaitRequest
     ) -> Mapping[str, bytes] | OpenWait:
-        if request.kind == "consult" and f"{steps.key_of(request.name)}.waits" not in steps.keys:
+        asks = request.kind == "consult" and f"{steps.key_of(request.name)}.waits" not in steps.keys
+        if asks or asyncio.current_task() is HANDLER_TASK.get():  # not for each racer's own start
+            await self._races.go_ahead(steps, request.name)
+        if asks:
             await self._check_may_begin(steps, request.name)
         return await values_of(self.journal, steps, request, self._context)
 

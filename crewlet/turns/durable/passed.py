@@ -20,6 +20,8 @@ that begins in a sibling does not always show that the error was caught; `_goes_
 """
 
 import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -106,6 +108,15 @@ class PassedErrors:
         self._reading_rows -= 1
         if not self._reading_rows:
             self._none_reads_rows.set()
+
+    @contextmanager
+    def not_reading(self) -> Iterator[None]:
+        """Leave out a counted step or wait while it waits for the others."""
+        self.leave()
+        try:
+            yield
+        finally:
+            self.enter()
 
     def received(self, steps: TaskSteps, name: str, error: BaseException) -> None:
         """Note that the calling subtask gets this error from the step `name`."""
@@ -208,12 +219,12 @@ class PassedErrors:
             return
         value = (await self._journal.read(steps, row, name)).value
         stored = msgspec.json.decode(value, type=_Raised)
-        self.leave()  # this step waits below, and `_let_others_replay` must not wait for it
+        self.leave()  # this step waits below, and `let_others_replay` must not wait for it
         try:
             if stored.error is None:
                 await asyncio.get_running_loop().create_future()  # until it is cancelled again
             else:
-                await self._let_others_replay()
+                await self.let_others_replay()
                 self.replayed.append(name)
                 raise self._rebuilt(name, stored.error)
         except StepFailed:
@@ -224,7 +235,7 @@ class PassedErrors:
         finally:
             self.enter()
 
-    async def _let_others_replay(self) -> None:
+    async def let_others_replay(self) -> None:
         """Wait until the other subtasks have their stored values, which the error may cancel."""
         while True:
             await self._none_reads_rows.wait()

@@ -29,6 +29,7 @@ class PauseTracker:
         self._changed = asyncio.Event()
         self._released = asyncio.Event()
         self._waiting: set[Subtask] = set()
+        self._held: list[asyncio.Future[None]] = []
         self._watcher: asyncio.Task[None] | None = None
 
     def enter(self) -> None:
@@ -50,27 +51,55 @@ class PauseTracker:
 
     async def wait(self) -> NoReturn:
         """Raise Waiting once the other subtasks wait too, or have ended."""
+        with self._as_waiting():
+            await self._released.wait()
+        raise Waiting
+
+    async def hold(self, released: asyncio.Future[None]) -> None:
+        """Await `released` in a step that is under way. Raises Waiting if the attempt ends first.
+
+        It returns earlier if nothing else can go on, because changed code may never release it.
+        """
+        if not self._released.is_set():
+            self._held.append(released)
+            self.leave()
+            try:
+                with self._as_waiting():
+                    await released
+            finally:
+                self._held.remove(released)
+                self.enter()
+        if self._released.is_set():
+            raise Waiting
+
+    @contextmanager
+    def _as_waiting(self) -> Iterator[None]:
         subtask = asyncio.current_task()
         assert subtask is not None
         self._waiting.add(subtask)
         if not self._released.is_set() and (self._watcher is None or self._watcher.done()):
             self._watcher = asyncio.create_task(self._watch(HANDLER_TASK.get()))
         try:
-            await self._released.wait()
+            yield
         finally:
             self._waiting.discard(subtask)
-        raise Waiting
 
     def begin(self) -> None:
         """Begin to end the attempt."""
         self.is_suspending = True
-        self._released.set()
+        self._release_all()
 
     def close(self) -> None:
         """Call it when the handler has ended. A wait that it has left behind suspends nothing."""
         if self._watcher is not None:
             self._watcher.cancel()
+        self._release_all()
+
+    def _release_all(self) -> None:
         self._released.set()
+        for released in self._held:
+            if not released.done():
+                released.set_result(None)
 
     async def _watch(self, root: Subtask | None) -> None:
         """Release the waits once no step runs, and no other subtask may still begin one.
@@ -95,6 +124,9 @@ class PauseTracker:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(pause_s):
                         await self._changed.wait()
+            elif self._held:
+                if not any(released.done() for released in self._held):
+                    self._held[0].set_result(None)
             elif self._waiting:
                 self.begin()
                 break

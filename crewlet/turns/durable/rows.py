@@ -10,6 +10,7 @@ them if this node has lost the seat meanwhile.
 | `NAME.forgotten-N`              | that error has left the handler, so the step runs again    |
 | `NAME.begun-N`, `NAME.failed-N` | the N-th call of a step with `undo=`, and that it raised   |
 | `NAME.undone`                   | its finished undo                                          |
+| `NAME.ahead`                    | the racing waits that were still open when it began        |
 | `NAME.waits`                    | the start of a wait with a time limit or with colleagues   |
 | `NAME.slept`, `NAME.answer-N`   | the end of a sleep; the N-th colleague's answer            |
 | `NAME.signal`                   | a signal, or the time-out of the wait for it               |

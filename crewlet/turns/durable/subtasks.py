@@ -29,6 +29,24 @@ def ancestors(subtask: Subtask) -> set[Subtask]:
     return found
 
 
+def may_be_left_behind(subtask: Subtask, root: Subtask) -> bool:
+    """Whether the handler, whose own task is `root`, may go on while this subtask has not ended."""
+    if subtask is root:
+        return False
+    above = ancestors(subtask)
+    return root not in above or not all(map(_awaits_all, above))
+
+
+def _awaits_all(task: Subtask) -> bool:
+    """Whether the task only awaits others, and not just the first of them."""
+    coroutine: object = task.get_coro()
+    while inspect.iscoroutine(coroutine):
+        if coroutine.cr_code.co_qualname == "_wait" and (frame := coroutine.cr_frame):
+            return frame.f_locals.get("return_when") == asyncio.ALL_COMPLETED
+        coroutine = coroutine.cr_await
+    return _only_awaits_tasks(task)
+
+
 def is_any_at_work(root: Subtask, waiting: Collection[Subtask]) -> bool:
     """Whether the handler's own task, or a subtask of it, may yet begin a step by itself.
 

@@ -68,7 +68,7 @@ async def values_of(
         return await _answers(journal, steps, request, colleagues)
     name = request.name
     is_signal = request.kind == "signal"
-    key = signal_key(steps.handle, steps.task, name) if is_signal else f"{steps.key_of(name)}.slept"
+    key = _value_key(steps, request)
     found = steps.known(key)
     if found is None and (is_signal or key in steps.keys):
         found = await journal.retried(partial(steps.find, key), name)
@@ -86,6 +86,23 @@ async def values_of(
     late = StoredStep(journal.row(steps, name, kind="timeout", since=steps.since), NONE)
     first = await journal.retried(partial(add_signal, steps.store, key, late), name)
     return {"": steps.remember(key, first).value}
+
+
+def _value_key(steps: TaskSteps, request: WaitRequest) -> str:
+    """The key of the row that ends a sleep, or a wait for a signal."""
+    if request.kind == "signal":
+        return signal_key(steps.handle, steps.task, request.name)
+    return f"{steps.key_of(request.name)}.slept"
+
+
+async def ended_at(steps: TaskSteps, request: WaitRequest, count: int) -> datetime | None:
+    """Return when a wait got the last of its `count` values. Raises StoreUnavailable."""
+    if request.kind == "consult":
+        keys = [f"{steps.key_of(request.name)}.answer-{at}" for at in range(count)]
+        return max([(await steps.read(key)).row.at for key in keys], default=None)
+    stored_at = (await steps.read(_value_key(steps, request))).row.at
+    # The row of a time limit is written only when an attempt finds that it has passed.
+    return min(stored_at, await deadline_of(steps, request.name) or stored_at)
 
 
 async def _start(journal: Journal, steps: TaskSteps, name: str, new: _Start) -> _Start:

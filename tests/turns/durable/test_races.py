@@ -1,0 +1,151 @@
+"""Steps and waits that race in `asyncio.wait`, and whose losers are never cancelled."""
+
+import asyncio
+
+import pytest
+
+from tests.turns.durable.shop import play
+
+pytestmark = pytest.mark.certifies(4385)
+
+
+async def first_of(**racers):
+    """Return the winner's name. Of two that have ended, the one that is given first wins."""
+    tasks = {name: asyncio.ensure_future(racer) for name, racer in racers.items()}
+    done, _ = await asyncio.wait(tasks.values(), return_when=asyncio.FIRST_COMPLETED)
+    return next(name for name, task in tasks.items() if task in done)
+
+
+@pytest.mark.parametrize("restarts", [True, False])
+@pytest.mark.parametrize("loser", ["signal", "sleep", "step"])
+def test_the_loser_of_a_race_does_not_win_it_in_a_later_attempt(loser, restarts):
+    async def handler(shop, turn):
+        racers = {
+            "signal": lambda: turn.wait("yes"),
+            "sleep": lambda: turn.sleep("yes", 20),
+            "step": lambda: turn.step("yes", lambda key: asyncio.sleep(20)),
+        }
+        winner = await first_of(yes=racers[loser](), no=turn.wait("no"))
+        await turn.step(f"do {winner}", shop.effect(winner))
+        await turn.wait("end")
+        return winner
+
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a", delay_s=1)
+        await shop.far.signal("dev", "a", "no", True)
+        await shop.waits("a", "end")
+        await shop.far.signal("dev", "a", "yes", True)
+        await asyncio.sleep(30)
+        if restarts:
+            await shop.restart()
+        await shop.far.signal("dev", "a", "end", True)
+        assert (await shop.far.answer("dev", "a"), shop.calls) == ("no", {"no": 1})
+
+    play(handler, test)
+
+
+def test_a_step_stays_the_winner_although_the_signal_was_stored_while_it_ran():
+    async def handler(shop, turn):
+        async def check(key):
+            await shop.far.signal("dev", "a", "yes", True)
+            await asyncio.sleep(1)
+
+        winner = await first_of(yes=turn.wait("yes"), no=turn.step("no", check))
+        await turn.step(f"do {winner}", shop.effect(winner), undo=shop.undo(winner))
+        await turn.sleep("later", 10)
+        await turn.wait("end")
+
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a")
+        await shop.waits("a", "end")
+        await shop.restart()
+        await shop.far.cancel("dev", "a")
+        assert (await shop.reaches("a", "failed")).reason == "cancelled"
+        assert shop.calls == {"no": 1, "un-no": 1}
+
+    play(handler, test)
+
+
+@pytest.mark.parametrize(("signal_s", "winner"), [(10, "signal"), (100, "sleep")])
+def test_of_waits_that_have_ended_while_the_seat_was_paused_the_earlier_wins(signal_s, winner):
+    async def handler(shop, turn):
+        racers = {"signal": turn.wait("signal"), "sleep": turn.sleep("sleep", 60)}
+        return await first_of(**dict(sorted(racers.items(), key=lambda one: one[0] == winner)))
+
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a")
+        await shop.waits("a")
+        await shop.far.pauses.pause("dev", "ada")
+        await asyncio.sleep(signal_s)
+        await shop.far.signal("dev", "a", "signal", True)
+        await shop.restart(after_s=200)
+        await shop.far.pauses.resume("dev", "ada")
+        assert await shop.far.answer("dev", "a") == winner
+
+    play(handler, test)
+
+
+def test_a_loop_gets_its_waits_in_the_same_order_in_each_attempt():
+    async def handler(shop, turn):
+        waits = {name: asyncio.create_task(turn.wait(name)) for name in "abc"}
+        order = ""
+        while waits:
+            order += await first_of(**waits)
+            del waits[order[-1]]
+            await turn.step(f"do {order}", shop.effect(order))
+        return order
+
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a")
+        for name in "cba":
+            await shop.restart()
+            await shop.far.signal("dev", "a", name, True)
+            await asyncio.sleep(5)
+        assert await shop.far.answer("dev", "a") == "cba"
+        assert shop.calls == {"c": 1, "cb": 1, "cba": 1}
+
+    play(handler, test)
+
+
+def test_a_wait_ends_although_changed_code_lacks_the_step_that_came_before_its_end():
+    async def handler(shop, turn):
+        manager = asyncio.create_task(turn.wait("manager"))
+        await asyncio.sleep(1)
+        if len(shop.turns) == 1:
+            await turn.step("remind", shop.effect("remind"))
+        return await manager
+
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a")
+        await shop.waits("a")
+        await shop.far.signal("dev", "a", "manager", "yes")
+        assert await shop.far.answer("dev", "a") == "yes"
+
+    play(handler, test)
+
+
+@pytest.mark.parametrize("loser", ["finishes later", "is interrupted"])
+@pytest.mark.parametrize("winner", ["returns", "raises"])
+def test_a_step_that_has_lost_to_a_value_or_an_error_stays_the_loser(winner, loser):
+    async def handler(shop, turn):
+        async def slow(key):
+            if len(shop.turns) == 1:
+                await asyncio.sleep(5 if loser == "finishes later" else 1000)
+
+        fast = asyncio.create_task(turn.step("fast", lambda key: 1 / (winner == "returns")))
+        first = await first_of(slow=turn.step("slow", slow), fast=fast)
+        if first == "fast":
+            fast.exception()
+        await turn.step(f"do {first}", shop.effect(first))
+        await turn.wait("end")
+
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a")
+        await asyncio.sleep(10)
+        await shop.far.drain(1)
+        await shop.restart()
+        await shop.far.signal("dev", "a", "end", True)
+        await shop.reaches("a", "done")
+        assert shop.calls == {"fast": 1}
+
+    play(handler, test)
