@@ -7,6 +7,7 @@ import pytest
 from tests.end_to_end.harness import until
 from tests.web.dashboard import forms, site
 from tests.web.dashboard.test_every_page import LINKS, ROUTES
+from tests.web.dashboard.test_others_at_work import catch_up
 from tests.web.dashboard.test_work_pages import button, shows, titled
 from tests.web.dashboard.work_company import read
 
@@ -84,6 +85,7 @@ class Walk:
         self.tab.shot(f"dialog-{re.sub(r'[^A-Za-z]+', '-', title)}")
         if self.dialog.locator("form").count():
             self.ends[title] = self.complete(title)
+            catch_up(self.tab)  # or the next button may be one of a request that has ended
         if self.dialog.count():
             self.page.keyboard.press("Escape")
         self.tab.check()

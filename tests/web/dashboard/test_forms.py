@@ -486,7 +486,7 @@ def test_a_key_that_is_being_typed_outlasts_the_hold_that_asked_for_it(node, tab
     form = Filling(tab, forms.FORMS["set key"], forms.locked(node)).open()
     form.type("half a k")
     node.call("seat.pause", handle="locked")
-    tab.page.locator("main .banner.request").wait_for(state="detached")
+    button(tab.page.locator("main .banner.request"), "Set key").wait_for(state="detached")
     assert form.field.input_value() == "half a k"
     node.call("seat.resume", handle="locked")
 

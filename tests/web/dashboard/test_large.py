@@ -32,7 +32,7 @@ def test_the_overview_keeps_few_rows_and_few_renders(open_tab):
         assert tab.page.locator("*").count() < 1000
         main.get_by_role("group", name="Seats", exact=True).focus()
         tab.page.keyboard.press("End")
-        main.locator(".seats").get_by_role("link", name="dev-2999").wait_for()
+        main.locator('.seats a[href="#/seats/dev-2999"]').wait_for()
         assert main.locator(".seats tbody tr").count() <= 32
         tab.page.evaluate("scrollTo(0, 0)")
         tab.shot("overview-large")

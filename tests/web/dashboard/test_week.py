@@ -122,4 +122,4 @@ def test_a_schedule_runs_now(open_tab, week):
     tab = open_tab(week)
     button(tab.go("/schedules"), "Run now: weekly-notes").click()
     shows(tab.page, "Sent the message of")
-    shows(tab.go("/activity?seat=writer"), "A scheduled task")
+    shows(tab.go("/activity?seat=writer"), "A message from a schedule")
