@@ -80,7 +80,7 @@ class NodeSpec(Struct, frozen=True):
     fleet: FleetSpec | None = None
 
 
-class _BoundReached(Struct, frozen=True):
+class _DrainTimedOut(Struct, frozen=True):
     """The drain timeout has passed, or also the grace period after it (`given_up`)."""
 
     given_up: bool
@@ -95,19 +95,19 @@ class NodeActor(Actor):
         self._gateway = self.spawn(Gateway, spec.broker, name=GATEWAY, supervision=ESCALATE)
         self._children: dict[str, Address] = {}
         self._desired: dict[Address, DesiredState] = {}
-        self._broken: dict[str, None] = {}  # consumers that have failed and not restarted yet
-        self._leaving = False
+        self._failed: dict[str, None] = {}  # consumers that have failed and not restarted yet
+        self._is_shutting_down = False
         self._router_asked = False
         self._router_attached = spec.router is None
         self._starter: Address | None = None  # waits for `NodeStarted`
         self._drainer: Address | None = None  # waits for `NodeDrained`
         self._draining: dict[str, None] = {}
         self._flushed: bool | None = None  # None: not asked yet; False: asked; True: done
-        self._cut: list[tuple[str, str]] = []  # the consumer and key of each cancelled turn
+        self._cancelled_turns: list[tuple[str, str]] = []  # each turn's consumer and key
         self._stuck: list[str] = []
         self._fleet = None if spec.fleet is None else Membership(self, spec.fleet, self._gateway)
         self._session_left = self._fleet is None
-        self._left_asked = False
+        self._asked_to_leave = False
 
     # -- start ------------------------------------------------------------------------
 
@@ -122,9 +122,9 @@ class NodeActor(Actor):
         """Take the next step of the start: the fleet's seats, then the router, then the answer."""
         if not self._starter or (self._router_asked and not self._router_attached):
             return
-        if self._fleet is not None and not self._fleet.settled and not self._leaving:
+        if self._fleet is not None and not self._fleet.settled and not self._is_shutting_down:
             self._fleet.begin(self)
-        elif not self._router_attached and not self._leaving:
+        elif not self._router_attached and not self._is_shutting_down:
             self._router_asked = True
             # All nodes of a fleet share the router's mailbox.
             epoch = self._spec.epoch if self._fleet is None else 0
@@ -154,13 +154,13 @@ class NodeActor(Actor):
         """Note the failure. The consumer restarts by itself, unless the node is draining."""
         log.error("consumer_failed", name=failed.name, reason=failed.reason, action=failed.action)
         if desired := self._desired.get(failed.child):
-            self._broken[desired.name] = None
+            self._failed[desired.name] = None
             if desired.name in self._draining:
-                self._end(desired.name)
+                self._stop_failed(desired.name)
 
     @handles(ConsumerRestarted)
     def on_begun(self, begun: ConsumerRestarted, sender: Address) -> None:
-        self._broken.pop(begun.name, None)
+        self._failed.pop(begun.name, None)
 
     @handles(AddConsumer)
     def on_consume(self, request: AddConsumer, sender: Address) -> None:
@@ -202,11 +202,13 @@ class NodeActor(Actor):
     def on_node_info(self, info: NodeInfo, sender: Address) -> None:
         """Pass `info` to the fleet actors. The drain of a shutdown cannot be undone."""
         if self._fleet is not None:
-            self._fleet.announce(self, replace(info, draining=True) if self._leaving else info)
+            self._fleet.announce(
+                self, replace(info, draining=True) if self._is_shutting_down else info
+            )
 
     @handles(SeatsDrained)
     def on_seats_drained(self, drained: SeatsDrained, sender: Address) -> None:
-        self._cut += drained.cut
+        self._cancelled_turns += drained.cut
         self._stuck += drained.stuck
         self._draining.pop(FLEET, None)
         self._report_drained()
@@ -221,21 +223,21 @@ class NodeActor(Actor):
     @handles(DrainNode)
     def on_drain(self, request: DrainNode, sender: Address) -> None:
         self._drainer = sender
-        self._leaving = True
+        self._is_shutting_down = True
         self._flushed = None
         self._draining = dict.fromkeys(self._children)
         if self._fleet is not None:
             self._draining[FLEET] = None
             self._fleet.drain(self, request.bound_s)
         for name, child in self._children.items():
-            if name in self._broken:
-                self._end(name)
+            if name in self._failed:
+                self._stop_failed(name)
             else:
                 self.tell(child, DrainConsumer())
-        self.timer("bound", request.bound_s, _BoundReached(given_up=False))
+        self.timer("bound", request.bound_s, _DrainTimedOut(given_up=False))
         self._report_drained()
 
-    def _end(self, name: str) -> None:
+    def _stop_failed(self, name: str) -> None:
         """Stop a failed consumer during a drain and requeue its messages, without a restart."""
         self.watch(self._children[name])
         self.stop(self._children[name])
@@ -253,7 +255,7 @@ class NodeActor(Actor):
     @handles(Drained)
     def on_drained(self, drained: Drained, sender: Address) -> None:
         self._draining.pop(drained.name, None)
-        self._cut.extend((drained.name, key) for key in drained.cut)
+        self._cancelled_turns.extend((drained.name, key) for key in drained.cut)
         self._report_drained()
 
     @handles(Flushed)
@@ -261,8 +263,8 @@ class NodeActor(Actor):
         self._flushed = True
         self._report_drained()
 
-    @handles(_BoundReached)
-    def on_bound(self, bound: _BoundReached, sender: Address) -> None:
+    @handles(_DrainTimedOut)
+    def on_bound(self, bound: _DrainTimedOut, sender: Address) -> None:
         """The drain has timed out. Cancel the turns; at a second timeout, report what is stuck."""
         if bound.given_up:
             self._report_drained(stuck=tuple(self._draining) or (GATEWAY,))
@@ -270,7 +272,7 @@ class NodeActor(Actor):
         for name in self._draining:
             if name in self._children:  # the seat supervisor cancels the fleet's turns
                 self.tell(self._children[name], CancelTurns())
-        self.timer("bound", CUT_GRACE_S, _BoundReached(given_up=True))
+        self.timer("bound", CUT_GRACE_S, _DrainTimedOut(given_up=True))
 
     def _report_drained(self, stuck: tuple[str, ...] = ()) -> None:
         """Take the drain's next step: flush the gateway, then end the session, then reply.
@@ -284,11 +286,11 @@ class NodeActor(Actor):
             self._flushed = False
             self.tell(self._gateway, Flush())
         stuck = (*self._stuck, *stuck)
-        if self._flushed and not stuck and not self._session_left and not self._left_asked:
+        if self._flushed and not stuck and not self._session_left and not self._asked_to_leave:
             assert self._fleet is not None
-            self._left_asked = True
+            self._asked_to_leave = True
             self._fleet.leave(self)
         if stuck or (self._flushed and self._session_left):
             self.cancel_timer("bound")
-            self.tell(self._drainer, NodeDrained(tuple(self._cut), stuck))
+            self.tell(self._drainer, NodeDrained(tuple(self._cancelled_turns), stuck))
             self._drainer = None

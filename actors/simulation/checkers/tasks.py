@@ -9,7 +9,8 @@
 - L12: without faults, a task that is due on all clocks reaches its seat within OFFER_S.
 
 Each method `on_KIND` gets the history's records of that kind. A record's `t` is the simulation's
-true time. Its `sent` is read from a node's wall clock, and those clocks differ.
+true time. Its `sent` is read from a node's wall clock, and those clocks differ. `msg` names the
+task. In a result, `code` is the outcome, and `key` is the answer or the reason.
 """
 
 from typing import Final
@@ -67,6 +68,7 @@ class TimedTasks(Checker):
         self._punctual_from = INF
 
     def on_calm(self, record: Record) -> None:
+        """The faults have ended, so L12 applies after WORN_OFF_S."""
         self._punctual_from = record.t + WORN_OFF_S
 
     def on_drill(self, record: Record) -> None:
@@ -88,7 +90,7 @@ class TimedTasks(Checker):
     def on_task_sent(self, record: Record) -> None:
         task = self._tasks.setdefault(record.msg, _Task())
         task.due.append(record.sent)
-        task.expires_s = record.pos or INF  # counted from the due time
+        task.expires_s = record.pos or INF  # `pos` is in seconds after the due time
 
     def on_task_cancel(self, record: Record) -> None:
         task = self._tasks[record.msg]

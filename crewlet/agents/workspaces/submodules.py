@@ -27,10 +27,10 @@ _UPDATE: Final = "git submodule update --init --recursive"
 
 
 class _Failure(Struct, frozen=True):
-    """Why a submodule is not at its commit. With `is_of_source`, another source may have it."""
+    """Why a submodule is not at its commit. With `may_be_elsewhere`, another URL may have it."""
 
     reason: str
-    is_of_source: bool = True
+    may_be_elsewhere: bool = True
 
 
 class Submodule(Struct, frozen=True):
@@ -47,6 +47,7 @@ class Submodule(Struct, frozen=True):
 async def registered(parent: Tree) -> list[Submodule]:
     """Register the submodules in a sanitized tree's configuration, and list them."""
     entries = (await parent.git("ls-files", "--stage", "-z")).split("\0")
+    # 160000 is the file mode with which git's index marks a submodule.
     links = (one.partition("\t") for one in entries if one.startswith("160000 "))
     commits = {path: facts.split()[1] for facts, _, path in links}
     declared = await _declared_trees(parent) if commits else {}
@@ -54,7 +55,7 @@ async def registered(parent: Tree) -> list[Submodule]:
     for name, commit in commits.items():
         path = parent.path / name
         tree = declared.get(name)
-        if _is_plain_below(path, parent.path):
+        if _is_inside_without_links(path, parent.path):
             own = (path / ".git").is_dir() or (path / ".git").is_symlink()
             found.append(Submodule(path, commit, None if own else tree))
     return found
@@ -74,12 +75,12 @@ async def fill(parent: Tree, private: Path, depth: int = 1) -> AsyncIterator[tup
         tree = one.tree
         failure = await _fill_one(tree, one.commit, parent, private)
         folder = _users_folder(parent, one) if failure else None
-        if failure and failure.is_of_source and folder and (folder / ".git").exists():
+        if failure and failure.may_be_elsewhere and folder and (folder / ".git").exists():
             tree = structs.replace(tree, url=str(folder))
             failure = await _fill_one(tree, one.commit, parent, private)
         if failure:
             advice = f"; a person can run `{_UPDATE}` in {parent.url}"
-            yield one.path, failure.reason + (advice if folder and failure.is_of_source else "")
+            yield one.path, failure.reason + (advice if folder and failure.may_be_elsewhere else "")
             continue
         try:
             async for failed in fill(tree, private, depth + 1):
@@ -97,7 +98,7 @@ async def _fill_one(tree: Tree, commit: str, parent: Tree, private: Path) -> _Fa
             return None
     except _ERRORS as error:
         return _Failure(str(error))
-    return _Failure("it was moved to another commit in an earlier turn", is_of_source=False)
+    return _Failure("it was moved to another commit in an earlier turn", may_be_elsewhere=False)
 
 
 def _users_folder(parent: Tree, submodule: Submodule) -> Path | None:
@@ -105,7 +106,7 @@ def _users_folder(parent: Tree, submodule: Submodule) -> Path | None:
     if (top := _local_path(parent.url)) is None or not (top / ".git").exists():
         return None
     folder = top.resolve() / submodule.path.relative_to(parent.path)
-    return folder if _is_plain_below(folder, top.resolve()) else None
+    return folder if _is_inside_without_links(folder, top.resolve()) else None
 
 
 async def with_work(parent: Tree, depth: int = 1) -> int:
@@ -125,7 +126,7 @@ async def with_work(parent: Tree, depth: int = 1) -> int:
     return count
 
 
-async def _left_behind(parent: Tree) -> list[Pointer]:
+async def _outdated(parent: Tree) -> list[Pointer]:
     """Return the submodules whose recorded commit has moved on while their files have not."""
     if not (parent.path / ".gitmodules").exists():
         return []
@@ -141,7 +142,7 @@ async def _left_behind(parent: Tree) -> list[Pointer]:
 async def changed_files(tree: Tree) -> int:
     """Count the changes of a sanitized tree. A submodule that is merely outdated is no change."""
     count = await tree.changed_files()
-    behind = await _left_behind(tree) if count else []
+    behind = await _outdated(tree) if count else []
     unchanged = [one.name for one in behind if not one.is_staged]
     return await tree.changed_files(but=unchanged) if unchanged else count
 
@@ -173,7 +174,7 @@ async def _declared_trees(parent: Tree) -> dict[str, Tree]:
         name = key.removesuffix(".path")
         git_dir = parent.git_dir / "modules" / name
         wanted = name != key and f"{name}.url" in urls and urls.get(f"{name}.update") != "none"
-        if wanted and _is_plain_below(git_dir, parent.git_dir / "modules"):
+        if wanted and _is_inside_without_links(git_dir, parent.git_dir / "modules"):
             url = urls[f"{name}.url"]
             trees[path] = structs.replace(parent, path=parent.path / path, git_dir=git_dir, url=url)
     return trees
@@ -265,6 +266,6 @@ def _local_path(url: str) -> Path | None:
     return Path(path) if path.startswith("/") else None
 
 
-def _is_plain_below(path: Path, folder: Path) -> bool:
+def _is_inside_without_links(path: Path, folder: Path) -> bool:
     """Whether the path lies inside the folder, without a link or `..` on the way."""
     return folder in path.parents and Path(os.path.realpath(path)) == path

@@ -64,8 +64,8 @@ class _Page:
         self._bullet = ""
         self._numbers: list[int] = []  # the next number in each open list; 0 for bullets
         self._link = (0, "")  # the first piece and the URL of the open link
-        self._code = 0  # the first piece of the open code block
-        self._quotes = 0
+        self._code_start = 0  # the first piece of the open code block; 0 outside one
+        self._quote_depth = 0
         self._in_row = False
 
     def text(self) -> str:
@@ -79,6 +79,7 @@ class _Page:
     def tag(self, name: str, attributes: dict[str, str]) -> None:
         match name:
             case "a":
+                # `write` adds the gap as a piece of its own, so the label starts one piece later.
                 self._link = (len(self._pieces) + 1, attributes.get("href", ""))
             case "/a":
                 self._end_link()
@@ -114,15 +115,15 @@ class _Page:
 
     def _fence(self) -> None:
         """Open or close a code block, with more backticks than its text has in a row."""
-        if not self._code:
+        if not self._code_start:
             self._line("```")
-            self._code = len(self._pieces)
+            self._code_start = len(self._pieces)
             return
-        runs = re.findall("`{3,}", "".join(self._pieces[self._code :]))
+        runs = re.findall("`{3,}", "".join(self._pieces[self._code_start :]))
         fence = max(runs, default="``") + "`"
-        self._pieces[self._code - 1] = fence
+        self._pieces[self._code_start - 1] = fence
         self._line(fence)
-        self._code = 0
+        self._code_start = 0
 
     def _end_link(self) -> None:
         start, url = self._link
@@ -135,10 +136,10 @@ class _Page:
 
     def _quote(self, step: int) -> None:
         """Mark only the outermost quotation, because a second mark would end it."""
-        before = self._quotes
-        self._quotes = max(0, before + step)
+        before = self._quote_depth
+        self._quote_depth = max(0, before + step)
         self._gap = "\n"
-        if bool(before) != bool(self._quotes):
+        if bool(before) != bool(self._quote_depth):
             self._line(">>>")
 
     def _list(self, name: str, attributes: dict[str, str]) -> None:

@@ -36,8 +36,13 @@ class Missing(Struct, frozen=True):
 
 
 def needs_unretained(question: Question) -> bool:
-    """Whether the answer can hold events that a refill from the broker does not bring back."""
+    """Whether the answer can hold events of the types in UNRETAINED.
+
+    A node refills the gaps in its record from the events that the broker retains. For such an
+    answer, even a refilled gap may lack events.
+    """
     wanted = question.filter
+    # Three reads depend on their filter. `events` and `trace` may find an event of any type.
     if question.name not in ("rows", "details", "counts"):
         return question.name in ("events", "trace")
     return not (wanted.feed_only or wanted.failed) and any(

@@ -44,18 +44,18 @@ class Sweeper:
         self.chore = Chore("open-logs", self.sweep, SWEEP_EVERY_S, first_s=FIRST_SWEEP_S)
 
     async def sweep(self) -> None:
-        keeping = self._transcripts.keeping
+        storage = self._transcripts.keeping
         before = self._seen
-        self._seen = await open_logs(keeping.store, "")
+        self._seen = await open_logs(storage.store, "")
         idle = (log for log in self._seen.items() if log in before.items())
-        await try_each(partial(self._pack, keeping, key, position) for key, position in idle)
+        await try_each(partial(self._pack, storage, key, position) for key, position in idle)
 
-    async def _pack(self, keeping: LogStorage, key: str, position: int) -> None:
+    async def _pack(self, storage: LogStorage, key: str, position: int) -> None:
         if self._owner_of(key.partition(".")[0]) not in (None, self._node_id):
             return
-        entry = await keeping.store.get(OPEN_TURNS, f"{key}.{position}")
-        if entry is not None and (span := await open_span(keeping.store, key, position)):
-            found = Transcript(keeping, key.partition(".")[0], span.conversation)
+        entry = await storage.store.get(OPEN_TURNS, f"{key}.{position}")
+        if entry is not None and (span := await open_span(storage.store, key, position)):
+            found = Transcript(storage, key.partition(".")[0], span.conversation)
             await self._transcripts.pack_with(key, partial(found.read_and_pack, entry.revision))
 
 

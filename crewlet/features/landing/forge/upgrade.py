@@ -1,4 +1,8 @@
-"""Migration: reads the links to issues, and the poll cursors, of releases up to 0.9.1."""
+"""Two migrations of the stored links between tracker items and issues on GitHub or Gitea.
+
+KEEP_LINKS stops the links and poll cursors of releases up to 0.9.1 from expiring. CONVERT_POSTS
+converts the posts in the links of releases up to 0.11.0 to acts, the records of what people did.
+"""
 
 from typing import Any, Final
 
@@ -48,6 +52,7 @@ KEEP_LINKS: Final = Step("forge links", _keep_links)
 
 
 def as_act(post: dict[str, Any]) -> dict[str, Any]:
+    """Convert a post, as an old link has stored it, to the fields of an `Act`."""
     effect = "courtesy" if post.get("meaning") == "courtesy" else "words"
     act = {name: post[name] for name in post.keys() & {"by", "at", "read_at", "review", "commit"}}
     thread = post.get("place", 0)
@@ -58,26 +63,28 @@ def as_act(post: dict[str, Any]) -> dict[str, Any]:
 async def _approval_comments(store: Store, item_id: str, link: ForgeLink) -> list[ApprovalComment]:
     """Return the approvals that the node has taken from the item's threads, and that still count.
 
-    The link had the time of each copied post, and no id. So each post of that moment is watched.
+    An old link has the time of each post that was copied to the item, but not the post's id. So
+    every post that changed within AT_ONCE_S of that time is returned as the approval.
     """
     recorded = await ON_ITEMS.get(store, key_of(item_id)) or ActLog()
-    given = [one for one in recorded.acts if one.effect == "automerge" and one.is_comment]
-    latest = {(one.by, True): one.position for one in given}
+    automerges = [one for one in recorded.acts if one.effect == "automerge" and one.is_comment]
+    # The position of each person's latest approval, by the person and whether it is an `automerge`.
+    latest = {(one.by, True): one.position for one in automerges}
     for landing in await LandingStore(store).of_item(item_id):
         taken = [one.position for one in landing.handled_comments if one.effect == "yes"]
         if landing.approval is not None and landing.approval.is_own and taken:
             latest[landing.approval.by, False] = taken[-1]
-    yeses: list[ApprovalComment] = []
+    approvals: list[ApprovalComment] = []
     for (by, is_automerge), position in latest.items():
         for copy in (one for one in link.copies if one.position == position):
             number = copy.number or link.replies_to
             digests = await POST_DIGESTS.get(store, f"{link.repository}.{number}") or {}
-            yeses += (
+            approvals += (
                 ApprovalComment(by, is_automerge, number, id, one.digest)
                 for id, one in digests.items()
                 if abs(one.changed_at - copy.at.timestamp()) <= AT_ONCE_S
             )
-    return yeses
+    return approvals
 
 
 async def _converted(store: Store, item_id: str, stored: bytes) -> ForgeLink:

@@ -60,7 +60,8 @@ class LoggedCommit(Struct, frozen=True):
     lines: dict[str, tuple[int, int]]
 
     def is_covered_by(self, later: Sequence[LoggedCommit]) -> bool:
-        """Whether the later commits remove as many lines as it has added, and add the others."""
+        """Whether `later` removes as many lines as this commit added to each file, and adds as
+        many as it removed."""
         for path, (added, removed) in self.lines.items():
             counts = [one.lines[path] for one in later if path in one.lines]
             if (
@@ -125,6 +126,7 @@ class _Search(Struct, frozen=True):
         if not (new := await self._log(*first_parent, self.tip, *since, "--")):
             return
         reverts = await self._log("--grep=This reverts commit", self.tip, *since, "--")
+        # For each commit that a message says is reverted, the commit with that message.
         named = {id: one for one in reverts for id in _REVERTS.findall(one.message)}
         paths = only_paths({path for one in new for path in one.lines})
         older = await self._log(*first_parent, "--full-diff", new[-1].id, *paths)
@@ -133,11 +135,12 @@ class _Search(Struct, frozen=True):
         unnamed = [one for one in merges if one.commit not in named][:MAX_COMPARED]
         for merge in (*(one for one in merges if one.commit in named), *unnamed):
             span = await change_of(self.repository, merge, self.tip)
-            if span is not None and await self._is_out(merge, span, is_named=merge.commit in named):
+            is_named = merge.commit in named
+            if span is not None and await self._is_reverted(merge, span, is_named=is_named):
                 commit = _reverting_commit(suspects[merge.commit], new)
                 own, _ = await self.repository.commits(span.before, span.after)
-                naming = (named[one.id] for one in reversed(own) if one.id in named)
-                await self._note(merge, span, commit.id, next(naming, commit))
+                reverts_of_own = (named[one.id] for one in reversed(own) if one.id in named)
+                await self._record_undo(merge, span, commit.id, next(reverts_of_own, commit))
 
     async def _log(self, *args: str) -> list[LoggedCommit]:
         options = ("-z", "--no-renames", "--no-show-signature", "--ignore-missing")
@@ -149,7 +152,9 @@ class _Search(Struct, frozen=True):
         host, store = self.host, LandingStore(self.host.store)
         # The landings come first: one stays open until its items say that they are undone.
         reverts = [x for x in await store.open() if is_undoing(host, x) and x.state != "failed"]
-        busy = {commit for landing in reverts if landing.undo for commit in landing.undo.merges}
+        being_undone = {
+            commit for landing in reverts if landing.undo for commit in landing.undo.merges
+        }
         now = host.clock.now()
         since = min(now, *(one.at for one in suspects.values())) - SKEW
         landings = await store.merged_since(since, now)
@@ -158,12 +163,16 @@ class _Search(Struct, frozen=True):
             last_merge(landing) for landing in reversed(landings) if landing.base == self.base_name
         ):
             is_here = merge.commit in suspects and is_same_repo(host, merge.landing.repo, self.repo)
-            if is_here and merge.commit not in busy and await self._is_unnoted(merge):
+            if (
+                is_here
+                and merge.commit not in being_undone
+                and await self._lacks_undo_record(merge)
+            ):
                 found.append(merge)
         return found
 
-    async def _is_unnoted(self, merge: Merge) -> bool:
-        """Whether one of the merge's items does not know of its undo."""
+    async def _lacks_undo_record(self, merge: Merge) -> bool:
+        """Whether one of the merge's items has no entry in its history for the merge's undo."""
         for key in (one.key for one in merge.items):
             item = await read_item(self.host.state_logs, key)
             changes = item.history if item else ()
@@ -172,7 +181,7 @@ class _Search(Struct, frozen=True):
                 return True
         return False
 
-    async def _is_out(self, merge: Merge, span: Span, *, is_named: bool) -> bool:
+    async def _is_reverted(self, merge: Merge, span: Span, *, is_named: bool) -> bool:
         """Whether the base lacks the whole change.
 
         After a conflict that a person has resolved, the files cannot tell. A message that names the
@@ -184,7 +193,9 @@ class _Search(Struct, frozen=True):
         parents = await parents_of(self.repository, merge.commit) or []
         return is_named and span.before in parents
 
-    async def _note(self, merge: Merge, span: Span, commit: str, revert: LoggedCommit) -> None:
+    async def _record_undo(
+        self, merge: Merge, span: Span, commit: str, revert: LoggedCommit
+    ) -> None:
         targets = targets_of([merge], {merge.commit: span})
         by = person_named(self.host.company(), one_line(revert.author, MAX_NAME_CHARS) or "git")
         reason = one_line(_REVERTS.sub("", revert.message), MAX_REASON)
@@ -197,7 +208,8 @@ def _suspects(
 ) -> Iterator[LoggedCommit]:
     """Yield the commits that later `new` ones may have taken back. Both have the newest first.
 
-    A revert may end what earlier ones began, so with `has_revert` a common file is enough.
+    `has_revert` says that a new commit's message names a revert. Earlier reverts may have removed
+    the rest of that work, so line counts prove nothing then, and one file in common is enough.
     """
     known = {one.id for one in new}
     for age, one in enumerate([*new, *(x for x in older if x.id not in known)]):

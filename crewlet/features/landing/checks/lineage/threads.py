@@ -47,22 +47,22 @@ async def posts_on(
     if not acts:
         return acts, context
     names = own_names(company, landing.seat if is_own else item.assignee, login)
-    read = {
+    parsed = {
         one.position: read_comment(one.text, names, item.key, company.projects)
         for one in acts
         if one.field == "comment"
     }
-    commands = {position for position, one in read.items() if one.meaning in ("go-ahead", "no")}
-    if is_own and commands - {
-        one.position for one in landing.handled_comments
-    }:  # it is a costly read
+    commands = {position for position, one in parsed.items() if one.meaning in ("go-ahead", "no")}
+    # Reading the requests is costly, and only a command that is not handled yet needs them.
+    if is_own and commands - {one.position for one in landing.handled_comments}:
         context = replace(context, requests=await _requests(reads.host, landing, item.key))
     answers = {one.act.position for one in item.changes if one.is_answer}
 
     def with_effect(act: Act) -> Act:
         if act.field != "comment":  # a review approves only its own pull request
             return act if is_own or act.effect != "yes" else replace(act, effect="courtesy")
-        act, is_asked = replace(act, parsed=read[act.position]), act.position in answers
+        act = replace(act, parsed=parsed[act.position])
+        is_asked = act.position in answers  # the comment answers a question on the item
         if is_own:
             return with_effect_on_merge(landing, context, act, is_asked=is_asked)
         return items.comment_on_other_item(act, ancestor, context.approvers, is_asked=is_asked)

@@ -142,7 +142,8 @@ def _purge(tables: Tables, stored: StoredRecord, record: PurgeRecord) -> Applied
     for table in ("body", "searched", "tag", "link", "comment", "history", "cost"):
         tables.execute(f"DELETE FROM {table} WHERE item = ?", (item.id,))
     change.write_history(tables)
-    marked = tuple((kind, item.id) for kind in (ITEM, COMMENT, TURN))
+    tombstones = tuple((kind, item.id) for kind in (ITEM, COMMENT, TURN))
     keys = tables.all("SELECT key FROM item_key WHERE item = ?", (item.id,))
     wakes = unblocked_wakes(tables, change, "was purged")
-    return Applied({"key": item.key}, wakes, marked, tuple(f"{NAME}:{key}" for (key,) in keys))
+    conversations = tuple(f"{NAME}:{key}" for (key,) in keys)  # their stored wakes are deleted
+    return Applied({"key": item.key}, wakes, tombstones, conversations)
