@@ -38,8 +38,6 @@ from crewlet.turns.contract.step import step_scope
 from crewlet.turns.contract.tool import Tool, instructions_of
 from crewlet.turns.contract.turn import Ack, Turn, state_of
 
-HOW: Final = prompt.TRUST
-
 INTERRUPTED: Final = (
     "Outcome unknown: the turn was interrupted during this call, which may have taken effect."
 )
@@ -117,13 +115,13 @@ class FrameworkRun:
     def instructions(self) -> str:
         """The seat's role, the company's policies, and what tool servers say about their use."""
         posted = prompt.POSTED_WITHOUT_TOOLS if self._briefing.posts else ""
-        how = "\n".join(filter(None, (HOW, posted, instructions_of(self.tools))))
+        how = "\n".join(filter(None, (prompt.TRUST, posted, instructions_of(self.tools))))
         return prompt.system_text(self.turn, "", (), how)
 
     async def resume(self) -> None:
         """Finish the calls that an earlier attempt left open. Raises Waits."""
         for call in self._log.open_calls():
-            if self._is_of_the_seat(call) and self._is_of_this_step(call):
+            if self._calls_seat_tool(call) and self._is_of_this_step(call):
                 await self.call(call)
                 self.raise_if_halted()
             else:
@@ -139,7 +137,7 @@ class FrameworkRun:
     async def log_mistake(self, reason: str) -> int:
         """Log the error for the next attempt, and return the number of this turn's mistakes."""
         text = f"{AFTER_MISTAKE}\n{prompt.as_data(reason)}"
-        calls = [call for call in self._log.open_calls() if not self._is_of_the_seat(call)]
+        calls = [call for call in self._log.open_calls() if not self._calls_seat_tool(call)]
         for call in calls:
             await self._log.append(tool_message(call, f"{text}\n{OTHER_CALLS}", failed=True))
         if not calls:
@@ -149,7 +147,8 @@ class FrameworkRun:
         await self._log.set_note(MISTAKES, f"{self._log.start} {mistakes}")
         return mistakes
 
-    def _is_of_the_seat(self, call: Call) -> bool:
+    def _calls_seat_tool(self, call: Call) -> bool:
+        """Whether crewlet runs the called tool. The framework runs the agent's own tools."""
         return call.name in (READ_MORE.name, *self.session.tool_names)
 
     def _is_of_this_step(self, call: Call) -> bool:

@@ -84,14 +84,14 @@ class _Reader:
 class _Seat:
     """The readers of one seat.
 
-    `elsewhere` is the seat's owner, or None if that is this node or is unknown. `asking` is the
-    task that follows the owner and asks it for new text.
+    `remote_owner` is the seat's owner, or None if that is this node or is unknown. `poll_task`
+    polls that owner for new text, and notices when the seat moves.
     """
 
-    def __init__(self, elsewhere: str | None) -> None:
-        self.elsewhere = elsewhere
+    def __init__(self, remote_owner: str | None) -> None:
+        self.remote_owner = remote_owner
         self.readers: list[_Reader] = []
-        self.asking: asyncio.Task[None] | None = None
+        self.poll_task: asyncio.Task[None] | None = None
 
 
 class DraftReaders:
@@ -155,7 +155,7 @@ class DraftReaders:
         piece = reader.fetched
         reader.fetched = None
         # A turn may still run here although its seat has moved. Only the owner's draft counts.
-        if piece is None and seat.elsewhere is None:
+        if piece is None and seat.remote_owner is None:
             piece = self._drafts.read((handle, reader.id), reader.cursor)
         if piece is not None:
             reader.cursor = piece.cursor
@@ -171,7 +171,7 @@ class DraftReaders:
             )
         if (seat := self._seats.get(handle)) is None:
             seat = self._seats[handle] = _Seat(self._other_owner(handle))
-            seat.asking = asyncio.create_task(self._follow_owner(handle, seat))
+            seat.poll_task = asyncio.create_task(self._follow_owner(handle, seat))
         self._reader_count += 1
         seat.readers.append(reader)
         try:
@@ -179,8 +179,8 @@ class DraftReaders:
         finally:
             self._reader_count -= 1
             seat.readers.remove(reader)
-            if not seat.readers and seat.asking is not None:
-                seat.asking.cancel()
+            if not seat.readers and seat.poll_task is not None:
+                seat.poll_task.cancel()
                 del self._seats[handle]
 
     # -- between a node and the seat's owner --------------------------------------------
@@ -192,12 +192,12 @@ class DraftReaders:
     async def _follow_owner(self, handle: str, seat: _Seat) -> None:
         """Keep asking the seat's owner while that is another node, and notice when it changes."""
         while True:
-            if seat.elsewhere is None:
+            if seat.remote_owner is None:
                 await asyncio.sleep(OWNER_CHECK_S)
             else:
-                await self._ask_and_pause(seat.elsewhere, handle, seat.readers)
-            if (owner := self._other_owner(handle)) != seat.elsewhere:
-                seat.elsewhere = owner
+                await self._ask_and_pause(seat.remote_owner, handle, seat.readers)
+            if (owner := self._other_owner(handle)) != seat.remote_owner:
+                seat.remote_owner = owner
                 for reader in seat.readers:
                     reader.woken.set()
 

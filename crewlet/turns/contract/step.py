@@ -211,11 +211,14 @@ class StepCall:
         call = Detachable(self._call(), _RUNNING, self._step)
         result = await _caught(call)
         if call.is_detached:
-            # In a copy of the context, the function could not reset a variable that it has set.
+            # The caller was cancelled while the function waited for a thread. A new asyncio task
+            # finishes the call. It gets the caller's own context, because in a copy the function
+            # could not reset a context variable that it has set.
             caller = asyncio.current_task()
             assert caller is not None
             call.hand_over(caller, _start(self._finish(call), caller.get_context()))
         elif not (ending := _start(self._end(result))).done():
+            # The function has ended, so a cancellation must not stop its result from being stored.
             result = await _caught(asyncio.shield(ending))
         else:
             result = ending.result()
@@ -327,7 +330,7 @@ def _check_call(name: str, function: object, shape: Any, undo: Undo | None) -> N
             f"`undo=` of the step {reprlib.repr(name)} needs a function of a key and the step's "
             f"value, not {type(undo.function).__name__}"
         )
-    if (outer := current_step()) is not None:  # no later attempt would come to it
+    if (outer := current_step()) is not None:  # a retry skips a finished step's function
         raise ValueError(
             f"the step {reprlib.repr(name)} has `undo=` and is inside the step {outer.name!r}: "
             "give the outer step the `undo=`"

@@ -40,63 +40,64 @@ def joined(blocks: Iterable[Block]) -> str:
     return "".join(block.gap + block.text for block in blocks).lstrip("\n")
 
 
-def packed(blocks: Iterable[Block], room: int, size: Size) -> list[str]:
-    """Return posts of at most `room`. A block is cut only if it does not fit into an empty post."""
+def packed(blocks: Iterable[Block], post_limit: int, size: Size) -> list[str]:
+    """Return posts of at most `post_limit`. A block is cut only if an empty post is too small."""
     posts: list[list[str]] = []
-    left = 0
+    free = 0
     for block in blocks:
-        for gap, piece in _pieces(block, room, left, size):
-            if gap and (needed := size(gap + piece)) <= left:
+        for gap, piece in _pieces(block, post_limit, free, size):
+            if gap and (needed := size(gap + piece)) <= free:
                 posts[-1] += (gap, piece)
-                left -= needed
+                free -= needed
             else:
                 posts.append([piece])
-                left = room - size(piece)
+                free = post_limit - size(piece)
     return ["".join(post) for post in posts]
 
 
-def _pieces(block: Block, room: int, left: int, size: Size) -> Iterator[tuple[str, str]]:
+def _pieces(block: Block, post_limit: int, free: int, size: Size) -> Iterator[tuple[str, str]]:
     """Cut a block into pieces that fit a post, and yield each with the gap that goes before it.
 
-    The gap is empty if the piece must start a new post. `room` is the size of an empty post, and
-    `left` is what is still free in the current one.
+    The gap is empty if the piece must start a new post. `free` is the size that the current post
+    can still take.
     """
-    if size(block.text) <= room:
+    if size(block.text) <= post_limit:
         yield block.gap, block.text
         return
     opening = block.opening
     body = block.body
     closing = block.closing
     gap = block.gap
-    if not body or size(opening + closing) > room // 2:
+    # Cut the whole text if the block has no fences, or if they would fill over half of each post.
+    if not body or size(opening + closing) > post_limit // 2:
         opening = ""
         body = block.text
         closing = ""
     elif opening:
         gap = "\n\n"
-    frame = size(opening + closing)
+    fence_size = size(opening + closing)
     start = 0
     # The first piece shares the current post only if most of that post is still free.
-    space = (left - size(gap) if left > room * 3 // 4 else room) - frame
+    part_limit = (free - size(gap) if free > post_limit * 3 // 4 else post_limit) - fence_size
     while start < len(body):
-        part = _first_part(body[start : start + space + 1], space, size)
+        part = _first_part(body[start : start + part_limit + 1], part_limit, size)
         # A line break at the cut belongs to neither piece.
         start += len(part) + body.startswith("\n", start + len(part))
         if part.strip() or opening:
             yield gap, opening + part + closing
         gap = ""
-        space = room - frame
+        part_limit = post_limit - fence_size
 
 
-def _first_part(text: str, space: int, size: Size) -> str:
-    """Return the longest good start of the text that fits into `space`.
+def _first_part(text: str, part_limit: int, size: Size) -> str:
+    """Return the longest good start of the text that fits into `part_limit`.
 
     It ends at the end of a line if possible, or else after a word, and not inside an escape or a
     link.
     """
-    if size(text) <= space:
+    if size(text) <= part_limit:
         return text
-    while (over := size(text) - space) > 0:
+    while (over := size(text) - part_limit) > 0:
         text = text[: -max(1, over // 4)]
     if (end := text.rfind("\n")) > 0:
         return text[:end]

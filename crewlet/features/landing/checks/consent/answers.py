@@ -32,6 +32,7 @@ async def apply_answer(controller: LandingController, run: Run) -> None:
     """
     # The commit and base, or None if it is no request to merge.
     requested_merge = requests.asked_merge_of(run)
+    # `used_in` is set once the answer has been used.
     if requested_merge is None or run.request is None or run.request.used_in:
         return
     verdict = run.request.verdict
@@ -86,6 +87,7 @@ async def apply_new_answers(controller: LandingController) -> None:
 async def _decline_if_unasked(controller: LandingController, landing: Landing) -> None:
     """Treat the request as expired if it has ended without an answer, as when it was stopped."""
     run = await controller.host.runs.find(controller.seat, landing.request)
+    # A run is `told` once its end was published, or it was withdrawn.
     if landing.effects or (run is not None and not run.told):
         return
     async with controller.locked(landing) as apply:
@@ -109,6 +111,7 @@ async def apply_published(controller: LandingController) -> None:
     for run in await controller.host.runs.all(controller.seat):
         if not (run.told and run.end and run.request and run.request.waits_for_lander):
             continue
+        # The ledger has the event of the run's end once a turn has handled the answer.
         if not await controller.host.ledger.worked(controller.seat, [ended_event(run, run.end).id]):
             await apply_answer(controller, run)
 

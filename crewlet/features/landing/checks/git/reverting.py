@@ -42,10 +42,10 @@ async def span_of(
 ) -> Span | None:
     """Return the change that the merge has made, or None if the clone lacks its commits.
 
-    `base` is the base's commit now, and `starts` are those that the branch was given.
+    `base` is the base's commit now. `starts` are the commits from which the branch's work began.
     """
     parents = await parents_of(repository, merge.commit)
-    if parents and merge.head in parents[1:]:
+    if parents and merge.head in parents[1:]:  # a merge commit
         return Span(parents[0], merge.commit)
     if not await repository.has(merge.head):
         return None
@@ -54,19 +54,23 @@ async def span_of(
         listing = await repository.git("rev-list", "--topo-order", f"-{MAX_COMMITS}", merge.head)
         before = next((one for one in listing.split()[1:] if one in starts), "")
         return Span(before, merge.head) if before else None
-    if parents and (span := await _copied(repository, merge, parents)):
+    if parents and (span := await _span_of_squash_or_rebase(repository, merge, parents)):
         return span
     # After a squash by hand, the record has only a commit that the base had some time later.
     return Span(await repository.fork_point(after, merge.head), merge.head)
 
 
-async def _copied(repository: Repository, merge: MergeRecord, parents: list[str]) -> Span | None:
+async def _span_of_squash_or_rebase(
+    repository: Repository, merge: MergeRecord, parents: list[str]
+) -> Span | None:
     """Return the commits of a squash or a rebase, if they have the branch's change and no other.
 
     The branch's own diff would not do: it also has lines that the base had got from other work.
     """
     before = parents[0]
     if len(parents) == 1:
+        # A rebase keeps each commit's author, time and subject. Count the base's latest commits
+        # that match one of the branch in these. With none it was a squash, which is one commit.
         authorship = ("log", "--no-show-signature", f"-{MAX_COMMITS}", "--format=%ae %at %s")
         own = (await repository.git(*authorship, f"{merge.commit}..{merge.head}")).split("\n")
         on_base = (await repository.git(*authorship, "--first-parent", merge.commit)).split("\n")
@@ -100,8 +104,8 @@ async def paths_of(repository: Repository, span: Span) -> list[str]:
 async def applied(repository: Repository, start: str, spans: Iterable[Span]) -> AppliedTree:
     """Apply the changes to the files of the commit `start`, one after the other.
 
-    Each is a merge of two stand-ins whose parent is the change's `before`. Git then compares both
-    with that commit, whatever their real history says.
+    For each change, git merges two temporary commits: the files so far, and the change's `after`.
+    Both have its `before` as their parent, so that is the merge base, whatever the real history.
     """
     tree = await tree_of(repository, start)
     conflicts: list[str] = []

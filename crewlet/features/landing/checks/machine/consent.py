@@ -142,14 +142,16 @@ class Consent(Struct, frozen=True, kw_only=True):
         """
         written = self._as_written(approval)
         shown = set(approval.shown_act_ids or ())
-        standing = {one.id for one in self.objections}
+        still_counting = {one.id for one in self.objections}
 
         def is_unseen(one: Act) -> bool:
-            is_givers = one.by == approval.by.removeprefix("operator ")
-            is_seen = is_givers and bool(one.thread)
+            is_by_approver = one.by == approval.by.removeprefix("operator ")
+            # The approver knows their own acts on the forge (`thread`). If the approval is on the
+            # work itself (`is_own`), they know all their acts, and those they could read there.
+            is_seen = is_by_approver and bool(one.thread)
             if approval.is_own:
-                is_seen = is_givers or (one.is_own and could_commenter_see(one, written))
-            return approval.shown_act_ids is not None and one.id in standing and not is_seen
+                is_seen = is_by_approver or (one.is_own and could_commenter_see(one, written))
+            return approval.shown_act_ids is not None and one.id in still_counting and not is_seen
 
         unshown = (
             one for one in acts if one.effect not in HARMLESS_EFFECTS and one.id not in shown
@@ -158,6 +160,7 @@ class Consent(Struct, frozen=True, kw_only=True):
 
     def _as_written(self, approval: Act) -> Act:
         """Return the comment that gave the approval, if any. Only it has the forge's time."""
+        # An act with a `field` is in the tracker's history. An "answer" approves another request.
         comments = (one for one in self.acts if one.field and one.effect in ("yes", "answer"))
         if approval.position:
             return next((one for one in comments if one.position == approval.position), approval)
@@ -170,6 +173,7 @@ def consent_of(lineage: Lineage) -> Consent:
 
     It is in force if no objection came after it, and if it covers all of the branch's work.
     """
+    # "lapsed" is an `automerge` whose item was closed, and "off" is `automerge --off`.
     automerges = [one for one in lineage.acts if one.effect in ("automerge", "lapsed")]
     acts = sorted_by_time(
         [one for one in lineage.acts if not _only_describes_work(one, automerges, lineage)]
@@ -190,10 +194,12 @@ def consent_of(lineage: Lineage) -> Consent:
         elif not any(_is_answered(one, approval) for approval in goal_approvals):
             still_counting.append(one)
 
+    # Each root needs an `automerge` that covers it, with no objection after it.
     unopposed = [one for one in valid_automerges if not _any_later(objections, one)]
-    covering = [[one for one in unopposed if lineage.covers(one, piece)] for piece in roots]
+    covering = [[one for one in unopposed if lineage.covers(one, root)] for root in roots]
     in_force = sorted_by_time([one[-1] for one in covering]) if all(covering) else ()
     unused = [*(one for one in acts if one.effect == "lapsed"), *unopposed]
+    # "words" is the effect of any act that is not known to be harmless, such as a comment.
     instructions = [one for one in ended if not one.is_own and one.effect in ("words", "no")]
     return Consent(
         lineage=lineage,
@@ -210,11 +216,12 @@ def consent_of(lineage: Lineage) -> Consent:
 
 
 def _why_needs_person(
-    lineage: Lineage, standing: Sequence[Act], instructions: Sequence[Act]
+    lineage: Lineage, still_counting: Sequence[Act], instructions: Sequence[Act]
 ) -> str:
     for blocker in (one for one in lineage.blockers if not one.is_own):
         return f"{blocker.of} waits for {blocker.key}, so a person decides."
-    for act in (one for one in standing if one.is_own and one.thread and not one.position):
+    # An objection on the work's own forge thread that has no position in the tracker's log.
+    for act in (one for one in still_counting if one.is_own and one.thread and not one.position):
         return f"{act.by} has commented, and may have the right to push, so a person decides."
     if len(instructions) > MAX_QUOTED_ACTS:
         told = f"Its agent is told at most {MAX_QUOTED_ACTS} instructions"
@@ -223,7 +230,10 @@ def _why_needs_person(
 
 
 def _only_describes_work(act: Act, automerges: Sequence[Act], lineage: Lineage) -> bool:
-    """Whether the act only describes the work. No refusal does, nor an act after `automerge`."""
+    """Whether the act came before an agent had the item, and so objects to nothing.
+
+    A refusal, an agent's hold ("brake") and an act after `automerge` always count.
+    """
     if not act.is_part_of_task or act.effect in ("no", "brake"):
         return False
     in_force = (one for one in automerges if one.lapsed_at is None or act.at <= one.lapsed_at)
@@ -261,10 +271,10 @@ def _filing_links(ancestor: str, lineage: Lineage) -> list[Edge]:
 
 
 def _is_ended(act: Act, automerges: Sequence[Act], roots: Sequence[str], lineage: Lineage) -> bool:
-    """Whether `automerge` ends the objection, for each piece of work that it bears on."""
+    """Whether `automerge` ends the objection, for each root that it bears on."""
     ending = [one for one in automerges if _may_end(one, act, lineage)]
-    affected = [piece for piece in roots if act.ancestor in lineage.with_ancestors(piece)] or roots
-    return all(any(lineage.covers(one, piece) for one in ending) for piece in affected)
+    affected = [root for root in roots if act.ancestor in lineage.with_ancestors(root)] or roots
+    return all(any(lineage.covers(one, root) for one in ending) for root in affected)
 
 
 def _may_end(automerge: Act, act: Act, lineage: Lineage) -> bool:
