@@ -179,7 +179,8 @@ class SessionKeeper(Actor):
             case machine.Renewed(again=again):
                 self._notify(SessionRenewed(again))
             case machine.Doubted():
-                # An election of the broker is enough. If it lasts, `session_ended` is the error.
+                # Not logged as an error, because a leader election in the broker can cause it.
+                # If the renewals stay late, `session_ended` is logged as one.
                 log.info("session_unconfirmed", node=self._node)
                 self._notify(SessionUnconfirmed())
             case machine.Ended(reason=reason):

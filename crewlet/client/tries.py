@@ -31,7 +31,7 @@ GRACE_S: Final = 2.0
 
 RETRY_S: Final = 0.2
 MAX_RETRY_AFTER_S: Final = 60.0
-"""After a miss, a node is not asked again for at least RETRY_S, and at most this long."""
+"""After a failed try, a node is not asked again for at least RETRY_S, and at most this long."""
 
 AVOID_S: Final = 30.0
 """How long calls prefer a rate-limited node to one that has failed."""
@@ -53,7 +53,7 @@ class Target:
     avoid_until: float = -math.inf
     """Until this time, calls prefer any node that has not failed."""
     trouble: str = ""
-    """The reason of its latest miss, for an error's text."""
+    """The reason of its latest failed try, for an error's text."""
 
     def __reduce__(self) -> tuple[object, ...]:
         """A copy starts anew, because the times mean nothing on another machine."""
@@ -87,8 +87,8 @@ class RetryingCall:
     ) -> None:
         self._id = id
         self._targets = targets
-        self._waited_at = dict.fromkeys(targets, -math.inf)
-        """The nodes that may still serve this call, and when each last had no answer for it."""
+        self._timed_out_at = dict.fromkeys(targets, -math.inf)
+        """The nodes that may still serve this call, and when a wait at each last timed out."""
         self._may_be_stored = False
         """A try may have taken effect, so no error may say that nothing was stored."""
         self._limit_s = limit_s
@@ -100,21 +100,21 @@ class RetryingCall:
     def _next_target(self) -> Steps[Target | None]:
         """Wait until the most promising node may be asked. None if the time ends first."""
         while True:
-            target = min(self._waited_at, key=self._rank)
-            rest_s = target.retry_at - self._now()
-            if rest_s <= 0:
+            target = min(self._timed_out_at, key=self._rank)
+            pause_s = target.retry_at - self._now()
+            if pause_s <= 0:
                 return target
             # The jitter keeps the calls that wait together from asking at the same moment.
-            yield Pause(max(0.0, min(rest_s + _random.uniform(0, RETRY_S), self._left_s())))
+            yield Pause(max(0.0, min(pause_s + _random.uniform(0, RETRY_S), self._left_s())))
             if self._left_s() <= 0:
                 return None
 
     def _rank(self, target: Target) -> float:
-        """Return the node's rank. The lowest is asked next.
+        """Return the node's rank. It is a time, and the node with the earliest is asked next.
 
         Among equals the first in the list wins, so calls stay with a node that works.
         """
-        return max(target.retry_at, target.avoid_until, self._waited_at[target])
+        return max(target.retry_at, target.avoid_until, self._timed_out_at[target])
 
     def _ask[T](
         self,
@@ -141,7 +141,7 @@ class RetryingCall:
             target.trouble = ""
 
     def _missed(self, target: Target, miss: FailedTry) -> None:
-        """Note a failed try, and let the node rest. Raises if no further try can succeed."""
+        """Note a failed try, and pause the tries at this node. Raises if no try can succeed."""
         if miss.cause not in (Cause.DOWN, Cause.SILENT, Cause.UNFIT):
             target.has_replied = True
         if miss.cause in (Cause.SILENT, Cause.FAILING):
@@ -151,14 +151,14 @@ class RetryingCall:
             raise self._refusal(kind, f"{target.transport.name}: {miss.reason}")
         self._pause_target(target, miss)
         if miss.cause is Cause.UNFIT:
-            del self._waited_at[target]
-            if not self._waited_at:
+            del self._timed_out_at[target]
+            if not self._timed_out_at:
                 raise self._refusal(NodeRefused, self._troubles())
 
     def _pause_target(self, target: Target, miss: FailedTry) -> None:
         target.trouble = miss.reason
-        rest_s = min(max(RETRY_S, miss.retry_after_s), MAX_RETRY_AFTER_S)
-        target.retry_at = max(target.retry_at, self._now() + rest_s)
+        pause_s = min(max(RETRY_S, miss.retry_after_s), MAX_RETRY_AFTER_S)
+        target.retry_at = max(target.retry_at, self._now() + pause_s)
         is_healthy = miss.cause is Cause.LIMITED
         target.avoid_until = -math.inf if is_healthy else target.retry_at + AVOID_S
 

@@ -96,11 +96,11 @@ def loads(data: bytes | str) -> Any:
         return msgspec.json.decode(data)
     except msgspec.DecodeError, UnicodeError:
         raw = data.encode() if isinstance(data, str) else data
-        mended = _ESCAPE.sub(lambda match: rb"\ufffd" if match["half"] else match[0], raw)
-        return msgspec.json.decode(_whole_characters(mended))
+        repaired = _ESCAPE.sub(lambda match: rb"\ufffd" if match["half"] else match[0], raw)
+        return msgspec.json.decode(_replace_cut_characters(repaired))
 
 
-def _whole_characters(data: bytes) -> bytes:
+def _replace_cut_characters(data: bytes) -> bytes:
     return _CUT_CHARACTER.sub("\ufffd".encode(), data)
 
 
@@ -136,6 +136,6 @@ def decode_form(body: bytes) -> dict[str, str]:
 
 def _text(quoted: bytes) -> str:
     try:
-        return _whole_characters(unquote_to_bytes(quoted.replace(b"+", b" "))).decode()
+        return _replace_cut_characters(unquote_to_bytes(quoted.replace(b"+", b" "))).decode()
     except UnicodeDecodeError:
         raise Unreadable("the form is not valid UTF-8") from None

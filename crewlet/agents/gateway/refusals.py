@@ -22,7 +22,7 @@ class Refusals:
 
     def __init__(self, record: Callable[[str, str, str], None]) -> None:
         self._record = record
-        self._seen: set[str] = set()  # the fixes that were recorded
+        self._recorded_fixes: set[str] = set()
         self._unread: dict[str, None] = {}  # an ordered set of the texts for `take_unread`
         self.last_fix = ""
 
@@ -34,11 +34,13 @@ class Refusals:
 
     def host(self, host: str, port: int) -> str:
         entry = entry_for(host, port)
-        return self._kept(self._refused("host", entry, f'add "{entry}" to `workspace.network`'))
+        return self._add_unread(
+            self._record_refusal("host", entry, f'add "{entry}" to `workspace.network`')
+        )
 
     def address(self, host: str, address: str, port: int) -> str:
         fix = f'its address is not public; add "{entry_for(address, port)}" to `workspace.network`'
-        return self._kept(self._refused("host", entry_for(host, port), fix))
+        return self._add_unread(self._record_refusal("host", entry_for(host, port), fix))
 
     def path(self, path: str, *, exists: bool) -> None:
         """Note a path outside the sandbox.
@@ -47,8 +49,10 @@ class Refusals:
         """
         fix = f'add "{path}" to `workspace.read`'
         if exists:
-            self._refused("path", path, fix)
-        self._kept(f"{path} is outside the sandbox; if the node has it, an operator can {fix}")
+            self._record_refusal("path", path, fix)
+        self._add_unread(
+            f"{path} is outside the sandbox; if the node has it, an operator can {fix}"
+        )
 
     def local_port(self, port: int) -> None:
         """Tell the agent how a local port is opened.
@@ -56,28 +60,30 @@ class Refusals:
         No event is recorded, because the command may have meant a server of its own.
         """
         fix = f'add "localhost:{port}" to `workspace.network`'
-        self._kept(f"the sandbox has its own port {port}; for the node's, an operator can {fix}")
+        self._add_unread(
+            f"the sandbox has its own port {port}; for the node's, an operator can {fix}"
+        )
 
     def socket(self, advice: str) -> None:
         """Tell the agent how a server is reached. Like `local_port`, it records no event."""
-        self._kept(f"if you mean a server outside your command: {advice}")
+        self._add_unread(f"if you mean a server outside your command: {advice}")
 
     def ref(self, ref: str) -> str:
         name = ref.removeprefix("refs/heads/")[:255].encode(errors="replace").decode()
-        return self._refused("ref", name, f'add "{name}" to `workspace.push`')
+        return self._record_refusal("ref", name, f'add "{name}" to `workspace.push`')
 
     def model(self, name: str) -> str:
-        return self._refused("model", name, f'add "{name}" to `other_models` of the handler')
+        return self._record_refusal("model", name, f'add "{name}" to `other_models` of the handler')
 
     def field(self, quoted: str) -> str:
         fix = f"add {quoted} to `other_fields` of the handler"
-        return self._refused("model", f"the field {quoted} of a model request", fix)
+        return self._record_refusal("model", f"the field {quoted} of a model request", fix)
 
     def web_access(self, way: str) -> str:
         fix = 'add "open" to `workspace.network`'
-        return self._refused("host", f"the provider's access to the web (`{way}`)", fix)
+        return self._record_refusal("host", f"the provider's access to the web (`{way}`)", fix)
 
-    def _kept(self, text: str) -> str:
+    def _add_unread(self, text: str) -> str:
         """Save the text for `take_unread`, and return it.
 
         The agent may not see it otherwise: for a refused tunnel, most clients show only the status.
@@ -86,9 +92,10 @@ class Refusals:
             self._unread[text] = None
         return text
 
-    def _refused(self, kind: str, target: str, fix: str) -> str:
+    def _record_refusal(self, kind: str, target: str, fix: str) -> str:
+        """Record the refusal unless its fix is recorded, and return the text for the process."""
         self.last_fix = redacted(f"{target} was refused: {fix}")
-        if fix not in self._seen and len(self._seen) < MAX_RECORDED:
-            self._seen.add(fix)
+        if fix not in self._recorded_fixes and len(self._recorded_fixes) < MAX_RECORDED:
+            self._recorded_fixes.add(fix)
             self._record(kind, redacted(target), redacted(fix))
         return f"{target} is not allowed for this seat; for an operator: {fix}"

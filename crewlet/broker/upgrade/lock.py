@@ -27,7 +27,8 @@ class LockLost(Exception):
 class Row(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """`done` names the finished steps. `holder` is empty unless a process is migrating.
 
-    That process writes the row again within `ttl_s`, or else another may take over.
+    That process writes the row again within `ttl_s`, or else another may take over. `seal`
+    identifies its data folder, and `progress` is a text that the waiting nodes log.
     """
 
     done: tuple[str, ...] = ()
@@ -69,6 +70,7 @@ class MigrationLock:
         while True:
             stored = await MIGRATION.read(self._store)
             row = Row() if stored is None else stored.value
+            # `seen_revision` is 0 on the first read, so this applies only after a wait or a retry.
             if seen_revision and not row.holder and set(steps) <= set(row.done):
                 return False
             self._revision = 0 if stored is None else stored.revision

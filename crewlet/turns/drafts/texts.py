@@ -46,14 +46,18 @@ class _Epoch:
     def after(self, cursor: str) -> Piece | None:
         """Return the next piece for a reader at this cursor, or None if there is nothing new."""
         parsed = _CURSOR.fullmatch(cursor)
-        goes_on = parsed is not None and parsed[1] == self._id and int(parsed[2]) <= self._length
-        start = int(parsed[2]) if parsed and goes_on else 0
+        is_current_cursor = (
+            parsed is not None and parsed[1] == self._id and int(parsed[2]) <= self._length
+        )
+        start = int(parsed[2]) if parsed and is_current_cursor else 0
         # At the end there is nothing to send, unless the reader must clear an older epoch's text.
-        if start == self._length and (goes_on or not cursor):
+        if start == self._length and (is_current_cursor or not cursor):
             return None
         self._text.seek(start)
         text = self._text.read(MAX_PIECE_CHARS)
-        return Piece("append" if goes_on else "replace", text, f"{self._id}.{start + len(text)}")
+        return Piece(
+            "append" if is_current_cursor else "replace", text, f"{self._id}.{start + len(text)}"
+        )
 
 
 class Draft:
@@ -68,9 +72,9 @@ class Draft:
         self._loop = asyncio.get_running_loop()
         self._lock = threading.Lock()
         self._unread: list[str] = []
-        self._room = MAX_DRAFT_CHARS
+        self._chars_left = MAX_DRAFT_CHARS
         self._is_replaced = False
-        self._is_awaited = True  # whether the next write must call `on_news`
+        self._must_notify = True  # whether the next write must call `on_news`
         self._epoch: _Epoch | None = None  # None until a read finds text
 
     def write(self, text: str, *, replace: bool = False) -> None:
@@ -78,14 +82,14 @@ class Draft:
         with self._lock:
             if replace:
                 self._unread = []
-                self._room = MAX_DRAFT_CHARS
+                self._chars_left = MAX_DRAFT_CHARS
                 self._is_replaced = True
-            if text := text[: self._room]:
+            if text := text[: self._chars_left]:
                 self._unread.append(text)
-                self._room -= len(text)
-            is_awaited = self._is_awaited
-            self._is_awaited = False
-        if not is_awaited:
+                self._chars_left -= len(text)
+            must_notify = self._must_notify
+            self._must_notify = False
+        if not must_notify:
             return
         if asyncio._get_running_loop() is self._loop:
             self._on_news()
@@ -100,7 +104,7 @@ class Draft:
             is_replaced = self._is_replaced
             self._unread = []
             self._is_replaced = False
-            self._is_awaited = True
+            self._must_notify = True
         if is_replaced or (unread and self._epoch is None):
             self._epoch = _Epoch()
         if self._epoch is None:

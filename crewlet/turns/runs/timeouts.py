@@ -37,9 +37,9 @@ class RunTimeouts:
         self._queue = queue
         self._clock = clock
         self._times: dict[tuple[str, str], datetime] = {}  # the deadlines, by seat and run id
-        self._next: datetime | None = None  # the deadline that the chore sleeps until
+        self._next_deadline: datetime | None = None  # the chore sleeps until then
         self.is_handled: Callable[[Run], bool] = lambda run: False
-        """Gets each run of a waiting handler that is due, and may take over its end."""
+        """Called at the deadline of a run whose handler waits. True means: publish no failure."""
         self._runs: dict[tuple[str, str], Run] = {}
         self.chore = Chore("run-timeouts", self._fail_due, self._wait_s)
 
@@ -52,16 +52,16 @@ class RunTimeouts:
             return
         self._runs[key] = run
         self._times[key] = run.fails_at
-        if self._next is None or run.fails_at < self._next:
-            self._next = run.fails_at
+        if self._next_deadline is None or run.fails_at < self._next_deadline:
+            self._next_deadline = run.fails_at
             self.chore.wake.set()
 
     def _wait_s(self) -> float | None:
         """Note the next deadline, and return how long to sleep. None if there is no deadline."""
-        self._next = min(self._times.values(), default=None)
-        if self._next is None:
+        self._next_deadline = min(self._times.values(), default=None)
+        if self._next_deadline is None:
             return None
-        left_s = (self._next - self._clock.now()).total_seconds()
+        left_s = (self._next_deadline - self._clock.now()).total_seconds()
         return min(max(left_s, SHORTEST_WAIT_S), LONGEST_WAIT_S)
 
     async def _fail_due(self) -> None:

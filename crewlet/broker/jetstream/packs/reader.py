@@ -115,7 +115,8 @@ class EventReader:
         """Yield the events of these messages in pages. None is a pack with a remainder."""
         page: list[RetainedEvent] = []
         for sequence in sorted(messages):
-            # The oldest version counts, so that the repeat of an interrupted erasure finds it.
+            # An interrupted erasure may leave a pack beside its remainders. Read the oldest of
+            # them, so that the repeated erasure still finds the events that it must remove.
             if message := messages[sequence] or await next_remainder(self._api, sequence, 1):
                 page += events_in(message, sequence, pattern)
             if len(page) >= PAGE_SIZE:

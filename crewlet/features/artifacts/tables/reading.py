@@ -98,9 +98,9 @@ def read_sheet(data: bytes, options: Options) -> Sheet:
         raise Rejected("too_many", f"a store has at most {limits.MAX_ROWS} rows; the file has more")
     ids = [row.id for row in sheet.rows if row.id]
     if sheet.guessed_key and len(set(ids)) < len(ids):
-        plain = read_sheet(data, structs.replace(options, key=NO_KEY))
-        plain.notes.append(f"{sheet.guessed_key!r} repeats values, so each row gets a new id")
-        return plain
+        without_ids = read_sheet(data, structs.replace(options, key=NO_KEY))
+        without_ids.notes.append(f"{sheet.guessed_key!r} repeats values, so each row gets a new id")
+        return without_ids
     _respell_whole_ids(sheet, ids)
     line_of_id: dict[str, int] = {}
     for row in sheet.rows:
@@ -218,8 +218,8 @@ def _read_json(text: str, options: Options, sheet: Sheet) -> None:
         kind = sheet.columns[name] = options.known.get(name) or _json_kind(values)
         for row, (_, one) in zip(sheet.rows, objects, strict=True):
             value = one.get(source)
-            plain = value is None or isinstance(value, str)
-            text_form = value if plain else json.encode(value).decode()
+            is_text_or_null = value is None or isinstance(value, str)
+            text_form = value if is_text_or_null else json.encode(value).decode()
             if at == key:
                 row.id = text_form or ""
             if source in one and name != ID:
@@ -273,7 +273,11 @@ def _read_csv(text: str, options: Options, sheet: Sheet) -> None:
     # Each entry is a match if the heading states a type, and the plain heading otherwise.
     stated = [TYPED_NAME.fullmatch(name) or name for name in map(_unescaped, header.values())]
     names, key = _names([one if isinstance(one, str) else one[1] for one in stated], options, sheet)
-    kinds: dict[str, Any] = {n: s[2] for n, s in zip(names, stated, strict=True) if s != str(s)}
+    kinds: dict[str, Any] = {
+        name: heading[2]
+        for name, heading in zip(names, stated, strict=True)
+        if not isinstance(heading, str)
+    }
     kinds |= options.known
     cells = {
         name: [row.cells[at] if at < len(row.cells) else "" for row in grid.rows]
@@ -291,6 +295,7 @@ def _read_csv(text: str, options: Options, sheet: Sheet) -> None:
     takes_commas = options.decimal is not None or (mark, grid.delimiter) == (",", ";")
     for name, texts in cells.items():
         column = typed.get(name)
+        # A cell such as `1,2` may be a list and not a number. Such a column stays text.
         is_list = column and not takes_commas and column.may_have_lists(grid.delimiter)
         kind = "text" if column is None or is_list else column.kind(mark)
         sheet.columns[name] = kind

@@ -22,6 +22,9 @@ from crewlet.features.work.tracker.requesters import Requesters
 
 
 class LinkedThreads(ForgeThreads, Requesters):
+    # Each item's `ForgeLink` lists the forge's posts that were copied to the item as comments
+    # (`copies`), and the others (`uncopied`). `preloaded` reads all links into `_loaded` at once.
+
     def __init__(self, forges: Forges) -> None:
         self._forges = forges
         self._host = forges.host
@@ -35,8 +38,11 @@ class LinkedThreads(ForgeThreads, Requesters):
             link = self._loaded.get(item_id) or ForgeLink()
         acts = [_as_written(one, link) for one in acts]
         if link.login and any(may_be_cut(one.text) for one in acts):
-            kept = await keys_on(self._host.store, item_id)
-            acts = [_with_key(one, text_key(item_id, str(one.position)), kept) for one in acts]
+            stored_keys = await keys_on(self._host.store, item_id)
+            acts = [
+                _with_key_of_whole_text(one, text_key(item_id, str(one.position)), stored_keys)
+                for one in acts
+            ]
         return [*acts, *link.uncopied], link.login
 
     async def read_again(self, landing: Landing) -> str:
@@ -65,9 +71,10 @@ class LinkedThreads(ForgeThreads, Requesters):
         return "" if seat is None or seat.is_agent else seat.handle
 
 
-def _with_key(post: Act, key: str, kept: set[str]) -> Act:
-    is_kept = post.field == "comment" and key in kept
-    return replace(post, is_cut=True, text_key=key) if is_kept else post
+def _with_key_of_whole_text(post: Act, key: str, stored_keys: set[str]) -> Act:
+    """Mark a comment as cut if its whole text is stored under `key`, and give it that key."""
+    has_whole_text = post.field == "comment" and key in stored_keys
+    return replace(post, is_cut=True, text_key=key) if has_whole_text else post
 
 
 def _as_written(post: Act, link: ForgeLink) -> Act:
@@ -77,11 +84,12 @@ def _as_written(post: Act, link: ForgeLink) -> Act:
     """
     copy = next((one for one in link.copies if one.position == post.position), None)
     if copy is None and link.copying is not None and post.field == "comment":
-        by, coming = link.copying
-        copy = coming if post.by == by and post.position > coming.position else None
+        by, pending = link.copying
+        copy = pending if post.by == by and post.position > pending.position else None
     if copy is None:
         return post
     thread = copy.number or link.replies_to
+    # The original's time is by the forge's clock, which may be `ahead_s` ahead of the node's.
     at = copy.at - timedelta(seconds=link.ahead_s)
     is_cut = may_be_cut(post.text)
     return replace(post, at=at, read_at=post.at, thread=thread, review=copy.review, is_cut=is_cut)

@@ -151,7 +151,10 @@ class HoldFinder(TrackerReader):
         return sorted(positions | edits)
 
     async def _commands_and_courtesy(self, item: Detail) -> set[int]:
-        """Return the positions of the comments that are for the node, and so reach no turn."""
+        """Return the positions of the comments that are for the node, and so reach no turn.
+
+        Examples are a yes, a no and a thanks. Only a comment handled as "words" goes to the agent.
+        """
         landings = await LandingStore(self._host.store).of_item(item.id)
         own = [landing for landing in landings if landing.seat == self._seat] or [
             new_landing("", self._seat, "")

@@ -1,5 +1,6 @@
-"""Notes the steps of an undo in the history of the items that it is about.
+"""Records in an item's history that its merged work is to be reverted, is reverted, or is back.
 
+The base is the branch that the work was merged into. A goal is the parent item of its parts.
 Each note may be repeated. Functions raise LogRefusal and StoreUnavailable.
 """
 
@@ -26,7 +27,7 @@ _BY_NODE: Final = Author(name=NODE, role=SYSTEM, turn="undo")
 async def record_undo_request(
     host: Host, targets: Sequence[Target], by: str, reason: str, revert: str
 ) -> None:
-    """Note that `by` wants these items' work out. From now on, that is a refusal."""
+    """Note that `by` wants these items' work reverted. The note counts as a refusal of the work."""
     author = Author(name=by, role=OPERATOR)
     for one in targets:
         await _record_step(host, author, one.key, "undo", revert, reason)
@@ -35,15 +36,15 @@ async def record_undo_request(
 async def record_undone(host: Host, repo: str, targets: Sequence[Target], commit: str) -> None:
     """Note that the base lacks these items' work since `commit`.
 
-    If that work was itself a revert, what it had taken out is back.
+    If an item's work was itself a revert, the items that it had reverted are noted as restored.
     """
     store = LandingStore(host.store)
     for one in targets:
         await store.add_undone(repo, one, host.clock.now())
         for landing in await store.of_item(one.id):
             if landing.undo is not None and one.merges:
-                for back in landing.undo.targets:
-                    await _restore(host, back.key, commit, sorted(back.merges))
+                for restored in landing.undo.targets:
+                    await _restore(host, restored.key, commit, sorted(restored.merges))
         await _record_step(host, _BY_NODE, one.key, "undone", " ".join(sorted(one.merges)), commit)
 
 
@@ -58,9 +59,10 @@ async def after_merge(host: Host, landing: Landing) -> None:
 
 
 async def _restore(host: Host, key: str, commit: str, merges: Sequence[str] = ()) -> None:
-    """End the state `undone` of the item, and of each goal above it. `merges` are back as well.
+    """End the state `undone` of the item, and of each goal above it, because of `commit`.
 
-    A goal whose own work was undone stays `undone`, because a part's merge does not return that.
+    `merges` are the item's earlier merges whose changes `commit` brings back. A goal whose own work
+    was undone stays `undone`, because the merge of a part does not bring the goal's work back.
     """
     is_goal = False
     while key and (item := await read_item(host.state_logs, key, stale=True)):

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from crewlet.features.work.tracker.results import Detail
 
 _REFUSE: Final = "workspace.refuse"
-_REASON_WITHIN: Final = timedelta(seconds=5)
+_MAX_REASON_DELAY: Final = timedelta(seconds=5)
 
 
 async def work_of(host: Host, item: Detail) -> list[Work]:
@@ -85,7 +85,7 @@ def view_of(host: Host, landing: Landing) -> Work:
         pull_request=landing.pull.url if landing.pull else "",
         approved=landing.state in ("approved", "submitted") and bool(landing.approved_by),
     )
-    # An approval here would not help.
+    # The work waits for a review on the forge, so an approval in crewlet would not merge it.
     needs_forge = landing.hold is not None and landing.hold.code == "review"
     return _with_choices(host, work, is_mergeable=landing.is_mergeable and not needs_forge)
 
@@ -99,7 +99,7 @@ def objection_views(acts: Iterable[Act], reader: str = "") -> tuple[ReadWords, .
     shown: list[ReadWords] = []
     before = None
     for act in acts:
-        is_reason = before is not None and _is_reason_for(before, act)
+        is_reason = before is not None and _is_reason_of_refusal(before, act)
         if is_reason:
             shown.pop()
         shown.append(
@@ -116,12 +116,17 @@ def objection_views(acts: Iterable[Act], reader: str = "") -> tuple[ReadWords, .
     return tuple(shown)
 
 
-def _is_reason_for(no: Act, act: Act) -> bool:
+def _is_reason_of_refusal(no: Act, act: Act) -> bool:
+    """Whether `no` is a refusal, and `act` is the reason that the same person gave with it.
+
+    A reason is a comment, or a text that has changed no `field` of an item. Its effect is "words",
+    which is that of any free text.
+    """
     return (
         no.operation == _REFUSE
         and (act.by, act.where, act.effect) == (no.by, no.where, "words")
         and act.field in ("", "comment")
-        and abs(act.at - no.at) < _REASON_WITHIN
+        and abs(act.at - no.at) < _MAX_REASON_DELAY
     )
 
 
