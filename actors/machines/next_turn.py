@@ -28,6 +28,7 @@ class Window(Struct, frozen=True):
 
 def candidates(waiting: Sequence[Partition], head_starts: Mapping[str, float]) -> list[Partition]:
     """The partitions that may be next, in order. Each conversation offers only its first."""
+    # A conversation's chat messages and its other messages count as two conversations here.
     count = len({(one.messages[0].conversation, one.messages[0].is_chat) for one in waiting})
     if count == 1:
         return [waiting[0]]
@@ -96,6 +97,7 @@ def window(
     sizes: dict[str, list[int]] = {}
     for message in messages:
         sizes.setdefault(message.conversation, []).append(len(message.delivery.body))
+    # For each conversation, the fraction of its share that it uses: by count or by bytes.
     share = max(SKIP_AT_MESSAGES, options.cap)
     used = {
         name: max(len(own) / share, sum(own) / SKIP_AT_BYTES)
@@ -103,6 +105,7 @@ def window(
         if len(own) > 1
     }
     longest = heapq.nlargest(options.at_once, used, key=used.__getitem__)
+    # If all their messages counted, they could fill the window and leave the other slots idle.
     for name in longest:
         del sizes[name][1:]
     counted = [size for own in sizes.values() for size in own]
@@ -110,4 +113,5 @@ def window(
 
 
 def _room(sizes: Sequence[int]) -> int:
+    """Return how many more messages may be fetched, given the bytes of each that waits."""
     return max(0, MAX_BATCH - len(sizes)) if sum(sizes) < MAX_WAITING_BYTES else 0

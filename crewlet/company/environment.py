@@ -12,8 +12,6 @@ _REFERENCE: Final = re.compile(r"\$(?:\$|\{([^}]*)(\}?))")
 """`$$` or `${NAME}`. Group 1 is the name. Group 2 is the closing brace, or '' if it is missing."""
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
-"""The first words of each message about a variable's value."""
-
 APP_REFERENCE: Final = re.compile(r"\$\{github_apps\.([^}]*)\}")
 """Stands for the token of a GitHub App. It is not expanded here, because the token expires."""
 

@@ -179,6 +179,8 @@ class CallExecutor:
         row = Begun(
             tool=tool.name, digest=digest, arguments=shown, key=key, by_code=request.by_code
         )
+        # A retry of a handler's own code matches a call only with those of the same durable step.
+        # A turn that a model runs has no steps, and `step=None` matches a call anywhere.
         has_steps = not (self._context and self._context.work and self._context.work.has_model)
         position = await self._log.write(replace(row, step=step_scope() if has_steps else None))
         reached("after_write_begun")

@@ -21,8 +21,6 @@ from crewlet.errors import StoreUnavailable
 
 log = structlog.get_logger(__name__)
 
-_HELD: Final = (SEAT, WORKER)
-
 
 class _Row(Struct, frozen=True, kw_only=True):
     """A stored lease. Resource and revision come from the entry's key and revision."""
@@ -66,7 +64,7 @@ class BucketLeases:
         """All readable leases. Seats and singletons are read before nodes."""
         leases: list[Lease] = []
         with _lease_errors():
-            for kind in (*_HELD, NODE):
+            for kind in (SEAT, WORKER, NODE):
                 entries = await self._store.list(LEASES, _prefix(kind))
                 leases += [lease for entry in entries if (lease := self._lease_in(entry))]
         return leases

@@ -27,7 +27,7 @@ from crewlet.features.landing.polling import feature as polling
 from crewlet.node import Node
 from crewlet.node.doctor.findings import WAIT_S, Finding
 from crewlet.node.verbs.answer import Awaited, progress_of
-from crewlet.testing.offline import offline as cut_off
+from crewlet.testing.offline import offline
 
 _REFUSAL: Final = b"HTTP/1.1 400 Only a test\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
 
@@ -74,9 +74,9 @@ async def _try_budget(
     endpoint = _Endpoint()
     async with await asyncio.start_server(endpoint.serve, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        tried = await _redirected(company, handle, handler, url, scratch / "empty.git")
+        isolated = await _redirected(company, handle, handler, url, scratch / "empty.git")
         broker = MemoryBroker().client("doctor")
-        node = Node(tried, folder=folder, broker=broker, data=scratch / "data", web=False)
+        node = Node(isolated, folder=folder, broker=broker, data=scratch / "data", web=False)
         node.features.remove(polling.setup)
         async with node:
             sent = await node.send(handle, "This only tests the set-up.")
@@ -84,13 +84,13 @@ async def _try_budget(
                 progress_of(node.parts, Awaited(sent.event.id, 2 * WAIT_S))
             ) as rows:
                 end = await anext(rows)
-            held = node.outages.known(handle)
+            outage = node.outages.known(handle)
             await node.drain(0.0)
     check = f"budget of {handle}"
     if endpoint.was_asked:
         return Finding("ok", check, "it admits the program's first request")
-    if held is not None:
-        return Finding("failed", check, held.reason, held.fix)
+    if outage is not None:
+        return Finding("failed", check, outage.reason, outage.fix)
     return Finding("warning", check, f"the program made no request: {end.reason or end.outcome}")
 
 
@@ -106,8 +106,11 @@ async def _redirected(
     key = Secret("no-key-for-this-test")
     program = replace(handler.program, base_url=url, key=key, detach=False)
     handler = replace(handler, program=program, timeout_s=WAIT_S)
-    tried = cut_off(company, lambda spec: True)
-    seats = [replace(one, handler=handler) if one.handle == handle else one for one in tried.seats]
+    # Replace all handlers and drop what reaches other systems. Then put this seat's program back.
+    isolated = offline(company, lambda spec: True)
+    seats = [
+        replace(one, handler=handler) if one.handle == handle else one for one in isolated.seats
+    ]
     workspace = company.workspaces.get(handle) or WorkspaceSpec()
     spec = WorkspaceSpec(
         sandbox=workspace.sandbox,
@@ -120,4 +123,4 @@ async def _redirected(
         spec = replace(
             spec, repo=str(repository), push=(OWN_BRANCHES,) if workspace.is_closed else None
         )
-    return replace(tried, seats=tuple(seats), workspaces={handle: spec})
+    return replace(isolated, seats=tuple(seats), workspaces={handle: spec})

@@ -74,6 +74,7 @@ class AppTokens:
         what = f"the GitHub App {name} got no token"
         fix = f"check `id`, `installation` and `key` of `github_apps.{name}`, and the node's clock"
         try:
+            # Only tests pass a `transport`, and they sign without a thread.
             signed = _jwt(app, now) if transport else await asyncio.to_thread(_jwt, app, now)
         except ValueError:
             reason = f"{what}: its key is not a private RSA key without a passphrase"
@@ -112,7 +113,7 @@ def _jwt(app: GitHubApp, now: datetime) -> str:
     seconds = int(now.timestamp())
     issuer = int(app.id) if app.id.isdecimal() else app.id  # older servers need a number
     claims = {"iat": seconds + JWT_FROM_S, "exp": seconds + JWT_UNTIL_S, "iss": issuer}
-    # A file of variables has each value on one line, so the key's line breaks may be escaped.
+    # An `.env` file has each value on one line, so the key's line breaks may be escaped.
     key = app.key.reveal().replace("\\n", "\n")
     try:
         return jwt.api_jws.encode(msgspec.json.encode(claims), key, algorithm="RS256")

@@ -1,8 +1,9 @@
-"""Stores the events that wait for the same write as one pack.
+"""Batches events into packs: JetStream messages that hold several events and need one disk sync.
 
-One write is under way at a time, and no event waits for anything else. So a single event is stored
-at once, on its own subject, and packs grow with the load and with the time that a sync takes. A
-caller returns when its pack is on disk.
+If no write is under way, an event is stored at once, alone and on its own subject. Events that
+arrive during a write are collected in a pack, which is written next. There is no timer, so packs
+grow only with the load and with the time that a sync takes. A caller returns when its pack is on
+disk.
 """
 
 import asyncio
@@ -79,7 +80,7 @@ class PackWriter:
         is_repeat = id in self._sent
         if (pack := self._sent.get(id)) and time.monotonic() < pack.made_at + DEDUPE_WINDOW_S:
             return await self._repeat(pack, within_s)
-        if self._is_writing and not is_repeat and self._may_wait(body, id, within_s):
+        if self._is_writing and not is_repeat and self._may_pack(body, id, within_s):
             return await self._add(topic, body, id, within_s)
         self._remember(id, None)
         if self._is_writing:
@@ -90,8 +91,13 @@ class PackWriter:
         finally:
             self._write_next()
 
-    def _may_wait(self, body: bytes, id: str, within_s: float) -> bool:
-        # With less than the usual time, the write that is under way could outlast the deadline.
+    def _may_pack(self, body: bytes, id: str, within_s: float) -> bool:
+        """Whether the event may wait for a pack, instead of being sent alone now.
+
+        - With less time than PUBLISH_S, the write that is under way could outlast the deadline.
+        - If another process can repeat the id, the server must see the id to drop the duplicate.
+        - A JetStream consumer of the stream would miss the events inside a pack.
+        """
         fits = len(body) <= MAX_EVENT_BYTES and within_s >= PUBLISH_S
         return fits and is_local(id) and self._consumers.are_absent()
 

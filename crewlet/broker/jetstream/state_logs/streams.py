@@ -16,9 +16,9 @@ HEADER_BYTES: Final = 1024
 LEAST_BYTES: Final = 8 * 2**20
 LEAST_RECORDS: Final = 8
 
-_NO_LIMIT: Final = ("max_age", "max_msgs", "max_msgs_per_subject")
-_SAME: Final = ("subjects", "retention", "storage", "discard")
-_OFF: Final = ("no_ack", "allow_rollup_hdrs", "allow_msg_ttl")
+_LIMITS_THAT_MUST_MATCH: Final = ("max_age", "max_msgs", "max_msgs_per_subject")
+_MUST_MATCH: Final = ("subjects", "retention", "storage", "discard")
+_MUST_BE_OFF: Final = ("no_ack", "allow_rollup_hdrs", "allow_msg_ttl")
 
 
 def log_config(base: Config, spec: LogSpec, max_bytes: int, identity: str) -> Config:
@@ -55,9 +55,13 @@ def check_config(wanted: Config, present: Config) -> None:
 
     A sealed stream passes: its records can still be followed."""
     unfit = [
-        *(field for field in _SAME if present.get(field) != wanted[field]),
-        *(field for field in _NO_LIMIT if _limit(present, field) != _limit(wanted, field)),
-        *(field for field in _OFF if present.get(field)),
+        *(field for field in _MUST_MATCH if present.get(field) != wanted[field]),
+        *(
+            field
+            for field in _LIMITS_THAT_MUST_MATCH
+            if _limit(present, field) != _limit(wanted, field)
+        ),
+        *(field for field in _MUST_BE_OFF if present.get(field)),
     ]
     if present.get("num_replicas", 1) < wanted["num_replicas"]:
         unfit.append("num_replicas")

@@ -61,7 +61,7 @@ class Workbench:
         self._shell = shell
         self._busy = asyncio.Lock()
         self._shown_tree = ""
-        """The git tree that a person was shown for the current push, or '' if none was asked."""
+        """The git tree that a person was shown for the current push, or '' without an approval."""
         self._masked_lines: set[str] = set()
         """Lines that the model has seen with a hidden secret, and must not write to a file."""
 
@@ -228,8 +228,8 @@ class Workbench:
             raise Refusal("Committed, but not pushed: it is not what was approved. Push again.")
         # If no person has approved this push, it changed no CI file when that was checked. A git
         # hook may have changed one since.
-        unseen_head = spec.forge and not self._shown_tree and await checkout.resolve("HEAD")
-        if unseen_head and await self._changes_ci(spec, unseen_head, unseen_head):
+        unapproved_head = spec.forge and not self._shown_tree and await checkout.resolve("HEAD")
+        if unapproved_head and await self._changes_ci(spec, unapproved_head, unapproved_head):
             raise Refusal("Committed, but not pushed: a hook has changed CI. Push again.")
         if ignored := [shown(name) for name in await checkout.ignored()]:
             how = "add it with `git add -f`, or change .gitignore"

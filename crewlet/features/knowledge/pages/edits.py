@@ -73,10 +73,11 @@ def merged(base: str, mine: str, theirs: str) -> str | None:
     """
     if mine == theirs or base in (mine, theirs):
         return theirs if mine == base else mine
-    (start, end, new), (later, last, more) = sorted(difference(base, one) for one in (mine, theirs))
-    if base.count("\n", end, later) < 2:
+    changes = sorted(difference(base, one) for one in (mine, theirs))
+    (start1, end1, new1), (start2, end2, new2) = changes
+    if base.count("\n", end1, start2) < 2:
         return None
-    return base[:start] + new + base[end:later] + more + base[last:]
+    return base[:start1] + new1 + base[end1:start2] + new2 + base[end2:]
 
 
 def _common_prefix_length(one: str, other: str) -> int:

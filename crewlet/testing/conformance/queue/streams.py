@@ -18,7 +18,7 @@ from crewlet.testing.conformance.queue.reader import event, name_of
 CASES: Final = Table()
 
 
-class Ear:
+class Recorder:
     """The events that a stream subscription received, in order."""
 
     def __init__(self) -> None:
@@ -51,14 +51,14 @@ async def broadcasts_reach_every_reader(bench: Bench) -> None:
     one = await bench.queue()
     two = await bench.queue()
     topic = topics.event(bench.name())
-    ears = [Ear(), Ear(), Ear()]
-    for queue, ear in zip((one, one, two), ears, strict=True):
-        await queue.subscribe_stream(topic, ear)
+    recorders = [Recorder(), Recorder(), Recorder()]
+    for queue, recorder in zip((one, one, two), recorders, strict=True):
+        await queue.subscribe_stream(topic, recorder)
     await _publish(one, topic, "a", "b", "c")
-    for ear in ears:
-        await ear.until("c")
-        assert ear.names == ["a", "b", "c"]
-        assert {(at, said.node) for at, said in ear.heard} == {(topic, "node-1")}
+    for recorder in recorders:
+        await recorder.until("c")
+        assert recorder.names == ["a", "b", "c"]
+        assert {(subject, got.node) for subject, got in recorder.heard} == {(topic, "node-1")}
 
 
 @CASES.case(211)
@@ -67,11 +67,11 @@ async def a_stream_sees_a_peer(bench: Bench) -> None:
     one = await bench.queue()
     two = await bench.queue()
     topic = topics.event(bench.name())
-    ear = Ear()
-    await one.subscribe_stream(topics.EVENTS, ear)
+    recorder = Recorder()
+    await one.subscribe_stream(topics.EVENTS, recorder)
     await _publish(two, topic, "from the peer")
-    await ear.until("from the peer")
-    assert ear.heard[-1][1].node == "node-2"
+    await recorder.until("from the peer")
+    assert recorder.heard[-1][1].node == "node-2"
 
 
 @CASES.case(209)
@@ -79,13 +79,13 @@ async def a_stream_begins_now(bench: Bench) -> None:
     """Earlier events are not replayed; they are read from the event store."""
     queue = await bench.queue()
     topic = topics.event(bench.name())
-    ear = Ear()
+    recorder = Recorder()
     await _publish(queue, topic, "before")
-    await queue.subscribe_stream(topic, ear)
+    await queue.subscribe_stream(topic, recorder)
     await _publish(queue, topic, "after")
-    await ear.until("after")
+    await recorder.until("after")
     await bench.silence()
-    assert ear.names == ["after"]
+    assert recorder.names == ["after"]
 
 
 @CASES.case(210)
@@ -94,8 +94,8 @@ async def a_pattern_filters_a_stream(bench: Bench) -> None:
     queue = await bench.queue()
     name = bench.name()
     stem = topics.event(name)
-    one_segment = Ear()
-    any_segments = Ear()
+    one_segment = Recorder()
+    any_segments = Recorder()
     await queue.subscribe_stream(f"{stem}.*", one_segment)
     await queue.subscribe_stream(f"{stem}.>", any_segments)
     for tail in ("", ".x", ".x.y", ".z"):
@@ -114,8 +114,8 @@ async def unsubscribing_ends_a_stream(bench: Bench) -> None:
     """Closing affects only that subscription and is idempotent."""
     queue = await bench.queue()
     topic = topics.event(bench.name())
-    closed = Ear()
-    open_ = Ear()
+    closed = Recorder()
+    open_ = Recorder()
     subscription = await queue.subscribe_stream(topic, closed)
     await queue.subscribe_stream(topic, open_)
     await _publish(queue, topic, "a")
@@ -133,18 +133,18 @@ async def a_failing_reader_is_isolated(bench: Bench) -> None:
     """A failure affects neither the publish, nor other readers, nor the reader's next event."""
     queue = await bench.queue()
     topic = topics.event(bench.name())
-    ear = Ear()
+    recorder = Recorder()
     calls: list[str] = []
 
-    def fail(_: str, said: Event) -> None:
-        calls.append(name_of(said))
+    def fail(_: str, got: Event) -> None:
+        calls.append(name_of(got))
         raise RuntimeError("planted")
 
     await queue.subscribe_stream(topic, fail)
-    await queue.subscribe_stream(topic, ear)
+    await queue.subscribe_stream(topic, recorder)
     await _publish(queue, topic, "a", "b")
-    await ear.until("b")
-    assert (calls, ear.names) == (["a", "b"], ["a", "b"])
+    await recorder.until("b")
+    assert (calls, recorder.names) == (["a", "b"], ["a", "b"])
 
 
 @CASES.case(46, 211)
@@ -152,23 +152,23 @@ async def what_is_no_event_is_not_told(bench: Bench) -> None:
     """A message that is no event is skipped, and the stream continues."""
     queue = await bench.queue()
     topic = topics.event(bench.name())
-    ear = Ear()
-    await queue.subscribe_stream(topic, ear)
+    recorder = Recorder()
+    await queue.subscribe_stream(topic, recorder)
     client = await bench.client()
     await client.publish(topic, b"{", message_id=topic)
     await _publish(queue, topic, "a")
-    await ear.until("a")
-    assert ear.names == ["a"]
+    await recorder.until("a")
+    assert recorder.names == ["a"]
 
 
 @CASES.case(209, 211)
 async def a_stream_takes_no_mail(bench: Bench) -> None:
     """The mailboxes of the topic keep their messages."""
     box = await bench.mailbox()
-    ear = Ear()
-    await box.queue.subscribe_stream(box.topic, ear)
+    recorder = Recorder()
+    await box.queue.subscribe_stream(box.topic, recorder)
     await box.send("a")
-    await ear.until("a")
+    await recorder.until("a")
     await box.settled_to(waiting=1, in_flight=0)
     reader = await box.subscribe()
     await reader.until("a")
@@ -181,15 +181,15 @@ async def a_stream_goes_on_through_a_drain(bench: Bench) -> None:
     one = await bench.queue()
     two = await bench.queue()
     topic = topics.event(bench.name())
-    ear = Ear()
-    other = Ear()
-    await one.subscribe_stream(topic, ear)
+    recorder = Recorder()
+    other = Recorder()
+    await one.subscribe_stream(topic, recorder)
     await two.subscribe_stream(topic, other)
     await one.pause_delivery()
     await _publish(two, topic, "a")
-    await ear.until("a")
+    await recorder.until("a")
     await one.stop()
     await _publish(two, topic, "b")
     await other.until("b")
-    assert ear.names == ["a"]
+    assert recorder.names == ["a"]
     assert Mailbox(topic, topic) not in [state.mailbox for state in await two.list(topic)]
