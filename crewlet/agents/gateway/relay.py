@@ -62,9 +62,9 @@ def connect(path: str) -> socket.socket:
     folder, name = os.path.split(path)
     descriptor = os.open(folder, os.O_PATH)
     try:
-        outer = socket.socket(socket.AF_UNIX)
-        outer.connect(f"/proc/self/fd/{descriptor}/{name}")
-        return outer
+        upstream = socket.socket(socket.AF_UNIX)
+        upstream.connect(f"/proc/self/fd/{descriptor}/{name}")
+        return upstream
     finally:
         os.close(descriptor)
 
@@ -86,19 +86,19 @@ def _head_from(source: socket.socket) -> tuple[bytes, bytes]:
     return head + end, rest
 
 
-def _tunnel(inner: socket.socket, path: str, target: str) -> socket.socket:
+def _tunnel(client_socket: socket.socket, path: str, target: str) -> socket.socket:
     """Open a tunnel to `target` through the gateway, for a client that knows no proxy.
 
     If the host cannot be reached, that client sees only a closed connection, so the reason is
     printed.
     """
-    outer = connect(path)
-    outer.sendall(f"CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n\r\n".encode())
-    head, rest = _head_from(outer)
+    upstream = connect(path)
+    upstream.sendall(f"CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n\r\n".encode())
+    head, rest = _head_from(upstream)
     if head[9:12] == b"200":
-        inner.sendall(rest)
-        return outer
-    if head[9:12] == b"502" and (reason := rest or outer.recv(4096)) not in _reported:
+        client_socket.sendall(rest)
+        return upstream
+    if head[9:12] == b"502" and (reason := rest or upstream.recv(4096)) not in _reported:
         _reported.add(reason)
         os.write(2, reason)
     raise ConnectionRefusedError
@@ -120,7 +120,7 @@ def _own_address(host: str) -> str:
     return ""
 
 
-def _own_server(inner: socket.socket, head: bytes) -> socket.socket | None:
+def _own_server(client_socket: socket.socket, head: bytes) -> socket.socket | None:
     """Connect to a server inside the sandbox if the proxy request is for one, else return None.
 
     `no_proxy` is not enough for that, because clients differ in what it can name.
@@ -136,7 +136,7 @@ def _own_server(inner: socket.socket, head: bytes) -> socket.socket | None:
         server.connect((address, int(port)))
         server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if method == "CONNECT":
-            inner.sendall(b"HTTP/1.1 200 OK" + _END_OF_HEAD)
+            client_socket.sendall(b"HTTP/1.1 200 OK" + _END_OF_HEAD)
         else:  # the client's next request may be for another host
             start = f"{method} /{rest} {version}\r\nConnection: close".encode("latin-1")
             kept = (line for line in lines if not line.lower().startswith(_NOT_PASSED_ON))
@@ -145,28 +145,30 @@ def _own_server(inner: socket.socket, head: bytes) -> socket.socket | None:
     return None
 
 
-def _by_request(inner: socket.socket, path: str) -> socket.socket:
+def _route_request(client_socket: socket.socket, path: str) -> socket.socket:
     """Pass a proxy request to a server in the sandbox or to the gateway; return that socket."""
-    head, rest = _head_from(inner)
-    if (outer := _own_server(inner, head)) is None:
-        outer = connect(path)
+    head, rest = _head_from(client_socket)
+    if (upstream := _own_server(client_socket, head)) is None:
+        upstream = connect(path)
         # One write: the gateway may refuse the head and close, and a second write would then fail.
-        outer.sendall(head + rest)
+        upstream.sendall(head + rest)
     elif rest:
-        outer.sendall(rest)
-    return outer
+        upstream.sendall(rest)
+    return upstream
 
 
-def join(inner: socket.socket, path: str, target: str) -> None:
+def join(client_socket: socket.socket, path: str, target: str) -> None:
     """Copy a connection both ways to the gateway. Without a `target`, it is a proxy request.
 
     The sockets are closed when the last thread that uses them has ended.
     """
     with suppress(OSError, RuntimeError):
-        inner.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        outer = _tunnel(inner, path, target) if target else _by_request(inner, path)
-        start_new_thread(pump, (inner, outer))
-        pump(outer, inner)
+        client_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        upstream = (
+            _tunnel(client_socket, path, target) if target else _route_request(client_socket, path)
+        )
+        start_new_thread(pump, (client_socket, upstream))
+        pump(upstream, client_socket)
 
 
 def _socket_for(address: str) -> socket.socket:
@@ -192,9 +194,9 @@ def variables_from(path: str, name: str) -> dict[str, str]:
     """Get the program's variables from the gateway. If that connection closes, exit at once."""
     import json
 
-    outer = connect(path)
-    outer.sendall(f"START {name} HTTP/1.1\r\nHost: gateway\r\n\r\n".encode())
-    line = os.fdopen(outer.detach(), "rb")
+    upstream = connect(path)
+    upstream.sendall(f"START {name} HTTP/1.1\r\nHost: gateway\r\n\r\n".encode())
+    line = os.fdopen(upstream.detach(), "rb")
     variables: dict[str, str] = json.loads(line.readline())
 
     def watch() -> None:
@@ -222,7 +224,7 @@ def _tmpfs_kib() -> int:
     return sum(kib.values())
 
 
-def _figures(process: str, file: str) -> dict[bytes, int]:
+def _proc_numbers(process: str, file: str) -> dict[bytes, int]:
     """Return the numbers of a file in /proc, or none if it cannot be read."""
     with suppress(OSError), open(f"/proc/{process}/{file}", "rb") as lines:
         rows = (row for row in map(bytes.split, lines) if len(row) > 1 and row[1].isdigit())
@@ -237,9 +239,9 @@ def _resident_kib(status: dict[bytes, int]) -> tuple[int, int]:
 
 def _proportional_kib(process: str) -> tuple[int, int]:
     """Like `_resident_kib`, with each page divided among its users. It takes much longer."""
-    shares = _figures(process, "smaps_rollup")
+    shares = _proc_numbers(process, "smaps_rollup")
     if b"Pss_Anon" not in shares:  # a process can close that file, and Linux 5.2 lacks the line
-        return _resident_kib(_figures(process, "status"))
+        return _resident_kib(_proc_numbers(process, "status"))
     return shares[b"Pss_Anon"] + shares.get(b"SwapPss", 0), shares.get(b"Pss_Shmem", 0)
 
 
@@ -249,7 +251,7 @@ def _total_mb(sizes: list[tuple[int, int]]) -> float:
     return (sum(private for private, _ in sizes) + shared_kib) / 1024
 
 
-def _others() -> list[str]:
+def _other_pids() -> list[str]:
     """Return the ids of the sandbox's other processes. /proc lists only this sandbox's."""
     return [
         one for one in os.listdir("/proc") if one.isdigit() and int(one) not in (1, os.getpid())
@@ -258,10 +260,10 @@ def _others() -> list[str]:
 
 def excess(memory_mb: int, processes: int) -> str:
     """Say which limit the sandbox's other processes have exceeded, or return ''."""
-    statuses = [_figures(one, "status") for one in _others()]
+    statuses = [_proc_numbers(one, "status") for one in _other_pids()]
     if memory_mb and _total_mb([*map(_resident_kib, statuses)]) > memory_mb:
         # Twice, because the share of a process that ends during a count is counted again.
-        recounts = (_total_mb([*map(_proportional_kib, _others())]) for _ in range(2))
+        recounts = (_total_mb([*map(_proportional_kib, _other_pids())]) for _ in range(2))
         if all(used_mb > memory_mb for used_mb in recounts):
             return f"more than {memory_mb} MiB of memory and /tmp; raise `workspace.memory_mb`"
     if processes and sum(one.get(b"Threads", 0) for one in statuses) > processes:
@@ -289,7 +291,8 @@ def wait(child: int, memory_mb: int, processes: int) -> int:
     is_limited = memory_mb or processes
     while True:
         has_ended = running.acquire(timeout=POLL_S if is_limited else -1)
-        # A command that has failed may have met the size of /tmp since the last look.
+        # Check once more after a failed command: it may have filled /tmp since the last check.
+        # Only a command that has succeeded, with the status 0, skips the check.
         if is_limited and ended != [0] and (exceeded := excess(memory_mb, processes)):
             print(f"error: the sandbox was ended at {exceeded}", file=sys.stderr, flush=True)
             return KILLED
@@ -330,7 +333,7 @@ def main(text: str, *argv: str) -> int:
     *numbers, start, forwards, path = text.split(",", 5)
     port, memory_mb, processes = map(int, numbers)
     variables = dict(os.environ)
-    signal.signal(signal.SIGTERM, lambda *_: None)  # in bwrap, the program gets its own
+    signal.signal(signal.SIGTERM, lambda *_: None)  # bwrap's program is signalled directly
     if path:
         listen("127.0.0.1", port, path)
         for address, target in (word.split("=") for word in forwards.split()):

@@ -32,8 +32,8 @@ from crewlet.errors import SeatBlocked
 
 CONNECT_TIMEOUT_S: Final = 10.0
 
-_OF_THE_PROTOCOL: Final = ("accept", "accept-encoding", "content-type", "mcp-protocol-version")
-"""Headers that `headers` adds only to a request that lacks them."""
+_PROTOCOL_HEADERS: Final = ("accept", "accept-encoding", "content-type", "mcp-protocol-version")
+"""If a request already has one of these, the company file's `headers` do not replace it."""
 
 
 class HttpTransport:
@@ -119,7 +119,7 @@ class HttpTransport:
             return _error(429, NOT_ACCEPTED, text, "outage")
         try:
             for name, value in self._address.headers:
-                if name not in _OF_THE_PROTOCOL or name not in request.headers:
+                if name not in _PROTOCOL_HEADERS or name not in request.headers:
                     request.headers[name] = await self._header_value(value)
         except SeatBlocked as error:
             return _error(
@@ -134,16 +134,16 @@ class HttpTransport:
         self.has_session |= "mcp-session-id" in headers
         if request.method == "POST":
             self._refuses_posts = status in (400, 404, 405) and not self.has_session
-        plain = headers.get("content-encoding", "identity") == "identity"
+        is_uncompressed = headers.get("content-encoding", "identity") == "identity"
         kind = headers.get("content-type", "").lower()
-        if plain and status < 400 and kind.startswith("text/event-stream"):
+        if is_uncompressed and status < 400 and kind.startswith("text/event-stream"):
             if self._sse:
                 response.stream = _WatchedBody(response.stream, self.ended)
             return response
         try:
             if status in (401, 403, 408, 429) or status >= 500:
                 return self._refusal(status, headers)
-            if not plain:
+            if not is_uncompressed:
                 return _error(502, ANSWER_LOST, "sent a compressed answer, which was not asked for")
             body = bytearray()
             async for chunk in response.aiter_raw():

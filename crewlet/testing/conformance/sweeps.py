@@ -13,18 +13,23 @@ from crewlet.testing.conformance.harness import Harness, Seat, Table, bodies, se
 
 CASES: Final = Table()
 
+_BROKER_LIMIT: Final = 30
+"""How often the broker delivers a message. crewlet's own limit, MAX_DELIVERIES, is lower."""
+
 
 async def _exhaust(harness: Harness, box: Seat, *, last: bool = True) -> int:
     """Fetch and requeue everything until the broker stops delivering. Return the rounds.
 
-    With `last=False`, the 30th and final delivery stays in flight, as after a crash.
+    With `last=False`, the final delivery stays in flight, as after a crash.
     """
     deliveries = 0
     # Before the limit, silence only means that the broker is slow.
-    while fetched := await box.fetch(20, harness.quiet_s + harness.slack_s * (deliveries < 30)):
+    while fetched := await box.fetch(
+        20, harness.quiet_s + harness.slack_s * (deliveries < _BROKER_LIMIT)
+    ):
         deliveries += 1
         assert {one.count for one in fetched} == {deliveries}
-        if not last and deliveries == 30:
+        if not last and deliveries == _BROKER_LIMIT:
             return deliveries
         assert deliveries <= 2 * MAX_DELIVERIES, "nothing bounds the deliveries"
         await box.client.settle([(one, Requeue()) for one in fetched])
@@ -67,7 +72,7 @@ async def a_message_that_the_broker_gave_up_on_becomes_one_dead_letter(harness: 
 async def so_does_one_whose_last_holder_died(harness: Harness) -> None:
     dead = await seat(harness)
     await dead.send("poison")
-    assert await _exhaust(harness, dead, last=False) == 30
+    assert await _exhaust(harness, dead, last=False) == _BROKER_LIMIT
     assert await dead.client.sweep(dead.mailbox) == []
     await dead.client.stop()
     heir = await seat(harness, mailbox=dead.mailbox)

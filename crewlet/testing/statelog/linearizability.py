@@ -62,14 +62,14 @@ def after(call: Call, value: Scalar) -> tuple[Scalar, ...]:
 class _Search:
     """A depth-first search for a valid order of one object's calls.
 
-    All `_closed` calls, whose outcome is known, must be in the order. An `unknown` write may or may
+    All `_known` calls, whose outcome is known, must be in the order. An `unknown` write may or may
     not have happened, and is used only if no order works without it.
     """
 
     def __init__(self, key: str, calls: Sequence[Call]) -> None:
         ordered = sorted(calls, key=lambda call: call.began)
         self._key = key
-        self._closed = [call for call in ordered if call.outcome != "unknown"]
+        self._known = [call for call in ordered if call.outcome != "unknown"]
         self._unknown = [call for call in ordered if call.outcome == "unknown"]
 
     def run(self, initial: Scalar, max_states: int) -> NotLinearizable | None:
@@ -79,9 +79,10 @@ class _Search:
         furthest = stack[0]
         while stack:
             first, mask, value, used = state = stack.pop()
-            if first == len(self._closed):
+            if first == len(self._known):
                 return None
-            # A state that has used fewer unknown writes can do all that this one can.
+            # Skip this state if it was reached before with a subset of these unknown writes.
+            # The search from there has covered every order that could follow from here.
             visits = seen.setdefault((first, mask, value), [])
             if any(earlier & ~used == 0 for earlier in visits):
                 continue
@@ -96,18 +97,21 @@ class _Search:
                 furthest = state
             stack.extend(reversed(list(self._successors(state))))
         ready, _ = self._ready(furthest[0], furthest[1])
-        return NotLinearizable(self._key, furthest[2], tuple(self._closed[at] for at in ready))
+        return NotLinearizable(self._key, furthest[2], tuple(self._known[at] for at in ready))
 
     def _ready(self, first: int, mask: int) -> tuple[list[int], float]:
-        """The calls that may come next, and the time at which the first of them ended."""
+        """Return the indexes of the calls that may come next, and the earliest of their end times.
+
+        A call that began after that time cannot be next, because another had ended before it.
+        """
         ready = []
         limit = math.inf
-        for at in range(first, len(self._closed)):
-            if self._closed[at].began > limit:
+        for at in range(first, len(self._known)):
+            if self._known[at].began > limit:
                 break
             if not mask >> (at - first) & 1:
                 ready.append(at)
-                limit = min(limit, self._closed[at].ended)
+                limit = min(limit, self._known[at].ended)
         return ready, limit
 
     def _successors(self, state: _State) -> Iterator[_State]:
@@ -115,13 +119,13 @@ class _Search:
         first, mask, value, used = state
         ready, limit = self._ready(first, mask)
         for at in ready:
-            call = self._closed[at]
+            call = self._known[at]
             # A call that only observes loses nothing by coming as early as it fits.
             if (call.action == "read" or call.outcome == "rejected") and after(call, value):
                 yield (*_mark_ordered(first, mask, at), value, used)
                 return
         for at in ready:
-            for new in after(self._closed[at], value):
+            for new in after(self._known[at], value):
                 yield (*_mark_ordered(first, mask, at), new, used)
         tried = set()
         for at, call in enumerate(self._unknown):

@@ -40,8 +40,9 @@ def said_in(messages: Sequence[Message]) -> list[Message]:
     it counts as an insider's. The module `kept` uses the latter to choose which messages stay.
     """
     dialogue: list[Message] = []
-    for one in _spoken(messages):
+    for one in _worth_remembering(messages):
         before = metadata_of(dialogue[-1]) if dialogue else Metadata()
+        # `alone` marks a message that has been through this function, and has inherited both.
         if is_answer(one) and not metadata_of(one).alone:
             said_at = metadata_of(one).said_at or before.said_at
             one = with_fields(one, said_at=said_at, insiders=is_of_insiders(before))
@@ -53,8 +54,16 @@ def said_in(messages: Sequence[Message]) -> list[Message]:
     return dialogue
 
 
-def _spoken(messages: Sequence[Message]) -> Iterator[Message]:
-    """Yield the messages that are worth remembering, with the seat's visible calls as texts."""
+def _worth_remembering(messages: Sequence[Message]) -> Iterator[Message]:
+    """Yield the messages that are worth remembering, with the seat's visible calls as texts.
+
+    The flags of the metadata that decide:
+
+    - `stays`, `gap`: later turns need this hint too, or it says that something was left out.
+    - `spoken`: people or colleagues have read this text or this call.
+    - `answer`: this tool result has ended the turn, with that answer.
+    - `alone`: the message is already kept without its turn's calls, so it needs no conversion.
+    """
     calls: dict[str, Call] = {}
     for index, message in enumerate(messages):
         meta = metadata_of(message)

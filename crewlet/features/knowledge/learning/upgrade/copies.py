@@ -34,7 +34,7 @@ from crewlet.features.knowledge.learning.lessons import LESSONS
 
 AT_ONCE: Final = 16
 
-_SIGNS: Final = re.compile(rb"Your lesson|# The skill |# Turn of ")
+_MAY_HAVE_COPY: Final = re.compile(rb"Your lesson|# The skill |# Turn of ")
 """A pattern that each stored row with a copy matches."""
 
 _HEADING: Final = re.compile(
@@ -43,18 +43,18 @@ _HEADING: Final = re.compile(
 _SOURCE: Final = r" \((?:from .*?|your own|an old note)(?:, .*?)?\)"
 _LESSON: Final = re.compile(rf"(.*){_SOURCE}")
 _EPISODE: Final = re.compile(r"# Turn of [\d-]{10} [\d:]{5} UTC(?: (.+)\n)?")
-_KEYS: Final = re.compile(r"(There is no lesson .*?\. Your lessons: )(.*?)(\.?)")
+_UNKNOWN_KEY_RESULT: Final = re.compile(r"(There is no lesson .*?\. Your lessons: )(.*?)(\.?)")
 """The result of `forget` for an unknown key, which lists the keys of the seat's lessons."""
 
 _CUT: Final = re.compile(r"(\n\[\d+ characters left out\]\n)")
 """Stands for the middle of a long result of a program's call."""
 
-_REMOVED: Final = " [the rest of this old result was removed]"
-_GONE: Final = "[erased]"
-_GONE_EPISODE: Final = "# Turn of an erased conversation"
+_COMPACTION_SUFFIX: Final = " [the rest of this old result was removed]"
+_ERASED: Final = "[erased]"
+_ERASED_EPISODE: Final = "# Turn of an erased conversation"
 
 _LINE_END: Final = re.compile(
-    rf"({_HEADING.pattern}|{_SOURCE}|{re.escape(_GONE)}) (?=- |Not made)| (?=Your lessons? for)"
+    rf"({_HEADING.pattern}|{_SOURCE}|{re.escape(_ERASED)}) (?=- |Not made)| (?=Your lessons? for)"
 )
 """Where a line has ended, in a result that a compaction has put on one line."""
 
@@ -79,7 +79,7 @@ class Tagger:
         self._lessons = {f"- {key}: {text}": id for key, text, id in versions}
         # `forget` lists "none" if there is no lesson. A key may itself contain the separator.
         self._keys = {part: id for key, _, id in versions for part in key.split(", ")}
-        self._keys = {"none": "", _GONE: "", **self._keys}
+        self._keys = {"none": "", _ERASED: "", **self._keys}
         self._episodes = {
             _on_one_line(described(one)): _id_of(one.origin_at(handle)) for one in episodes
         }
@@ -88,14 +88,14 @@ class Tagger:
         """Return the text with its copies tagged. A repeat changes nothing."""
         if copies.ids_in(text):
             return text
-        body = text.removesuffix(_REMOVED)
+        body = text.removesuffix(_COMPACTION_SUFFIX)
         ending = text[len(body) :]  # not empty if a compaction has shortened the text
-        if _EPISODE.match(body) or body.startswith(_GONE_EPISODE):
+        if _EPISODE.match(body) or body.startswith(_ERASED_EPISODE):
             borders = "( (?=# Turn of ))" if ending else rf"{_CUT.pattern[:-1]}|\n\n)"
-            pieces = re.split(borders, body)
+            pieces = re.split(borders, body)  # episodes at even indexes, separators at odd ones
             pieces[::2] = map(self._episode, pieces[::2])
             return "".join(pieces) + ending
-        if keys := _KEYS.fullmatch(body):
+        if keys := _UNKNOWN_KEY_RESULT.fullmatch(body):
             ids = ((key, self._keys.get(key, copies.ANY_ORIGIN)) for key in keys[2].split(", "))
             return keys[1] + ", ".join(_tag("lesson", *one) for one in ids) + keys[3] + ending
         if ending:  # the compaction has joined the lines, so split them again
@@ -105,7 +105,7 @@ class Tagger:
         return self._lists(text)
 
     def _episode(self, piece: str) -> str:
-        if piece == _GONE_EPISODE:
+        if piece == _ERASED_EPISODE:
             return piece
         heading = _EPISODE.match(piece)
         if heading and heading[1]:  # the heading names the episode's conversation
@@ -131,7 +131,7 @@ class Tagger:
 
     def _lesson(self, line: str) -> str:
         """Tag a line that may be cut at either end."""
-        if (text := line.removeprefix("- ")) == _GONE:
+        if (text := line.removeprefix("- ")) == _ERASED:
             return line
         whole = _LESSON.fullmatch(line)
         id = _id_by_text(whole[1] if whole else line, self._lessons)
@@ -143,6 +143,7 @@ def _id_of(origin: str) -> str:
 
 
 def _id_by_text(piece: str, ids_by_text: dict[str, str]) -> str:
+    """Return the id of the text that equals or contains `piece`; ANY_ORIGIN unless just one."""
     if piece in ids_by_text:
         return ids_by_text[piece]
     ids = {id for text, id in ids_by_text.items() if piece in text}
@@ -165,7 +166,7 @@ def _converted(tagger: Tagger, in_session: Iterable[str], span: Span) -> Span:
     """
 
     def convert(row: bytes) -> bytes:
-        row = edited(row, tagger.tagged) if _SIGNS.search(row) else row
+        row = edited(row, tagger.tagged) if _MAY_HAVE_COPY.search(row) else row
         if not in_session or started_at(row) is None or copies.PROGRAM_COPIES.encode() in row:
             return row
         start = msgspec.json.decode(row)

@@ -88,18 +88,20 @@ def passed(landing: Landing, input: Passed) -> Landing:
     if input.hold is not None and not approval_overrides(landing, input.hold, on_forge=True):
         landing = held(with_check(landing, check_result), input.hold)
         return with_verdict(landing, landing.check or check_result)
-    is_shown = pull_of(landing).state == "open"
+    has_open_pull = pull_of(landing).state == "open"
     is_auto = input.consent.mode(input.merge) == "auto"
-    if is_auto and not (landing.claimed_states or landing.is_claimed or is_shown):
+    if is_auto and not (landing.claimed_states or landing.is_claimed or has_open_pull):
         ruled = ruling(
             landing, Facts(merge=input.merge, check_result=check_result, consent=input.consent)
         )
         if isinstance(ruled, InstructAgent):
             landing = instructing_agent(with_check(landing, check_result), ruled)
             return with_verdict(landing, landing.check or check_result)
-        if isinstance(ruled, AskPerson):  # it may be an experiment, which colleagues need not see
+        # Ask before opening a pull request. The agent has not called the work finished, so it may
+        # be an experiment, which colleagues need not see.
+        if isinstance(ruled, AskPerson):
             return asking_person(landing, check_result, ruled)
-    if landing.state == "waiting" and landing.check is not None and is_shown:
+    if landing.state == "waiting" and landing.check is not None and has_open_pull:
         return with_verdict(landing, check_result.with_obstacle(landing.check.obstacle))
     landing = submitted(with_pull(_request_pull(landing), merge=input.merge))
     has_failed_before = head_of(landing).was_returned
@@ -236,7 +238,7 @@ def _review_requested(landing: Landing, input: pull_inputs.ReviewRequested) -> L
     return with_pull(landing, review_request=input.request)
 
 
-def _forge_removed(landing: Landing, input: pull_inputs.PullDetached) -> Landing:
+def _pull_detached(landing: Landing, input: pull_inputs.PullDetached) -> Landing:
     """Drop the pull request. Work that was left to it needs a new check."""
     landing = without_pull(landing)
     if landing.state not in ("submitted", "waiting"):
@@ -317,12 +319,12 @@ def _fetched(landing: Landing, input: pull_inputs.Fetched) -> Landing:
         return landing
     new = submitted(with_new_work(landing, input.work))
     if commit == old.update:
-        return _updated(landing, new)
+        return _after_base_update(landing, new)
     new = replace(new, why_needs_person=sentences.FOREIGN, foreign_commit=commit)
     return with_head(new, is_foreign=True)
 
 
-def _updated(landing: Landing, new: Landing) -> Landing:
+def _after_base_update(landing: Landing, new: Landing) -> Landing:
     """Carry the state over to `new`, whose head is the node's own merge with the base.
 
     The change is the same, so the claim, the approval and the entry in the queue stay.
@@ -449,5 +451,5 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     pull_inputs.Dequeued: queue.after_dequeuing,
     pull_inputs.Ended: _ended,
     pull_inputs.Unreachable: _unreachable,
-    pull_inputs.PullDetached: _forge_removed,
+    pull_inputs.PullDetached: _pull_detached,
 }
