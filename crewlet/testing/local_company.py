@@ -80,8 +80,8 @@ class LocalCompany:
         self.pages = PageClient[AsyncReply](self._call_domain)
         self.turns: list[AgentTurnCompleted] = []
         self._operations = operations_of(node.parts)
-        self._events = 0
-        self._checked = 0
+        self._event_count = 0
+        self._checked_turn_count = 0  # how many of `turns` `_raise_errors` has seen
         self._requests = itertools.count(1)
         node.queue.add_listener(self._on_event)
 
@@ -168,21 +168,21 @@ class LocalCompany:
         while True:
             busy = await self._unfinished_work()
             self._raise_errors(failures)
-            if (
-                not busy and events_when_quiet == self._events
-            ):  # else a message may have moved meanwhile
+            # One poll can miss a message that moves between mailboxes. So the company is idle only
+            # after two polls in a row have found no work, with no event between them.
+            if not busy and events_when_quiet == self._event_count:
                 return
             if busy and clock() >= deadline:
                 raise AssertionError(f"the company is not idle after {timeout_s:g} s: {busy}")
-            events_when_quiet = None if busy else self._events
+            events_when_quiet = None if busy else self._event_count
             await asyncio.sleep(POLL_S)
 
     def _raise_errors(self, failures: bool) -> None:
         """Raise an error of the model's script and, unless `failures` are expected, of a turn."""
         if self.model.errors:
             raise self.model.errors.pop(0)
-        new_turns = self.turns[self._checked :]
-        self._checked = len(self.turns)
+        new_turns = self.turns[self._checked_turn_count :]
+        self._checked_turn_count = len(self.turns)
         for turn in () if failures else new_turns:
             if turn.outcome in ("nak", "abandon"):
                 cause = turn.traceback or turn.reason
@@ -211,7 +211,7 @@ class LocalCompany:
         return "a turn is running" if parts.turns.all_running() else ""
 
     def _on_event(self, topic: str, event: Event) -> None:
-        self._events += 1
+        self._event_count += 1
         if event.type == types.AGENT_TURN_COMPLETED:
             self.turns.append(event.read(AgentTurnCompleted))
 

@@ -70,7 +70,8 @@ class SeatTools:
             return ToolResult(f"The tool {name[:80]} is no longer available.", failed=True)
         if tool.writes:
             arguments = redacted_data(dict(arguments), tool.verbatim)
-        only_item = await _guests_item(turn) if outsider and setting == PRIVATE else ""
+        # With the setting `private`, a stranger's words must not reach into other items.
+        only_item = await _item_with_outsider_text(turn) if outsider and setting == PRIVATE else ""
         return await _call(tool, arguments, self._domains, by, "seat", turn, only_item)
 
     def _allowed(self, handle: str) -> dict[str, tuple[DomainTool, str, StateLog]]:
@@ -88,7 +89,7 @@ class SeatTools:
         return allowed
 
 
-async def _guests_item(turn: Turn) -> str:
+async def _item_with_outsider_text(turn: Turn) -> str:
     """Return the key of the turn's item if it has a stranger's words, or ''."""
     item = turn.work_item
     return item.id if item is not None and await state_of(turn).insiders_limit() else ""

@@ -56,7 +56,7 @@ def lead(payload: Payload, metadata: Mapping[str, Any]) -> str:
 
     A long text is only named, as in `issue updated in POC-7 (description)`.
     """
-    details = [lasting_change(_field(one), *_sides(one)) for one in rules.changes(payload)]
+    details = [lasting_change(_field(one), *_old_and_new(one)) for one in rules.changes(payload)]
     return happening(metadata, "; ".join(details))
 
 
@@ -137,7 +137,7 @@ def _field(entry: Payload) -> str:
     return fields.short(entry, "field")
 
 
-def _sides(entry: Payload) -> tuple[str, str]:
+def _old_and_new(entry: Payload) -> tuple[str, str]:
     """Return the old and the new value, by name, else by account id."""
     return (
         fields.text(entry, "fromString") or fields.name(entry, "tmpFromAccountId"),
@@ -147,8 +147,9 @@ def _sides(entry: Payload) -> tuple[str, str]:
 
 def _change(entry: Payload) -> str:
     """Format a change as `- status: To Do → Done`. A long text follows in full on its own lines."""
-    before, after = _sides(entry)
+    before, after = _old_and_new(entry)
     details = change(_field(entry), before, after)
+    # If a value is long, has several lines or is unchanged, `change` gives only the field's name.
     if details != _field(entry):
         return f"- {details}"
     return f"- {details} is now:\n\n{after}\n" if after.strip() else f"- {details}: {NOTHING} now"

@@ -236,7 +236,7 @@ def a_claim_outlasts_a_new_commit(patch: Patches) -> None:
 )
 def each_answer_is_a_claim(patch: Patches) -> None:
     """An experiment from a chat is merged."""
-    patch.set(review.AnswerReview, "_claim", lambda self: asyncio.sleep(0, "new"))
+    patch.set(review.AnswerReview, "_claim_change", lambda self: asyncio.sleep(0, "new"))
 
 
 @TIER.fault(f"{IN_DOUBT}[refusal]", lines=(1314,))

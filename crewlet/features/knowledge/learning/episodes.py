@@ -78,7 +78,9 @@ class Episodes:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._store = host.store
+        # For each erasure under way, by its seat and conversation: a test for its episodes.
         self._withheld: dict[tuple[str, str], Callable[[str, Episode], bool]] = {}
+        # What `recall` has returned to each turn. An erasure waits for the turns that got its text.
         self._recalled: WeakKeyDictionary[NodeTurnContext, list[tuple[str, Episode]]]
         self._recalled = WeakKeyDictionary()
 
@@ -131,7 +133,8 @@ class Episodes:
         if (context := node_context(turn)) is not None:
             self._recalled.setdefault(context, []).extend((handle, one) for one in found)
         shown = (tagged("episode", one.origin_at(handle), described(one)) for one in found)
-        # It is not cut into pages, because a page from the middle of a copy would have no tag.
+        # An erasure finds the logged copy of an episode by its tag. So the result is not cut into
+        # pages: a page from the middle of an episode would have no tag.
         return ToolResult("\n\n".join(shown) or "No earlier turn has these words.", whole=True)
 
 

@@ -36,7 +36,10 @@ class MemoryEraser(Eraser):
             [
                 lesson_part(row.id)
                 for row in lessons
-                if any(one.state == "active" and _is_own(scope, row, one) for one in row.versions)
+                if any(
+                    one.state == "active" and _is_derived_from(scope, row, one)
+                    for one in row.versions
+                )
             ]
             for scope in scopes
         ]
@@ -54,19 +57,21 @@ class MemoryEraser(Eraser):
             Kept(f"the skill {lesson.key.removeprefix(DRAFT)}")
             for lesson in await self._lessons_of([scope])
             for one in lesson.versions
-            if one.draft and one.accepted_by and _is_own(scope, lesson, one)
+            if one.draft and one.accepted_by and _is_derived_from(scope, lesson, one)
         ]
 
     def stop_here(self, scope: Scope) -> bool:
-        name = (scope.handle, scope.conversation)
-        is_lesson_unused = self._lessons.withhold(name, partial(without, scope))
-        return self._episodes.withhold(name, partial(_is_from, scope)) and is_lesson_unused
+        # Hide the conversation's lessons and episodes from new reads. Each `withhold` returns True
+        # if no running turn has got one of them.
+        erasure_key = (scope.handle, scope.conversation)
+        is_lesson_unused = self._lessons.withhold(erasure_key, partial(without, scope))
+        return self._episodes.withhold(erasure_key, partial(_is_from, scope)) and is_lesson_unused
 
     async def erase_together(self, scopes: Sequence[Scope]) -> None:
         for handle in self._seats_of(scopes):
-            await self._erase_at(handle, scopes)
+            await self._erase_for_seat(handle, scopes)
 
-    async def _erase_at(self, handle: str, scopes: Sequence[Scope]) -> None:
+    async def _erase_for_seat(self, handle: str, scopes: Sequence[Scope]) -> None:
         store = self._host.store
         for episode in await EPISODES.rows(store, f"{handle}."):
             if any(_is_from(scope, handle, episode.value) for scope in scopes):
@@ -91,14 +96,16 @@ def without(scope: Scope, lesson: Lesson) -> Lesson:
     A version that removes the lesson quotes its text. Such a version is kept
     without the erased text, because an earlier version would otherwise be active again.
     """
-    own = [one for one in lesson.versions if _is_own(scope, lesson, one)]
-    if not own and lesson.proposal is None:  # the usual case, which each turn meets many times
+    derived = [one for one in lesson.versions if _is_derived_from(scope, lesson, one)]
+    if not derived and lesson.proposal is None:  # the usual case, which each turn meets many times
         return lesson
-    texts = {one.text for one in own if _has_own_text(one)}
+    texts = {one.text for one in derived if _has_own_text(one)}
 
     def is_erased(one: Version) -> bool:
         """Whether the version is the conversation's, or a removal that quotes its text."""
-        return _is_own(scope, lesson, one) or (not _has_own_text(one) and one.text in texts)
+        return _is_derived_from(scope, lesson, one) or (
+            not _has_own_text(one) and one.text in texts
+        )
 
     versions = []
     for one in lesson.versions:
@@ -118,8 +125,8 @@ def _has_own_text(one: Version) -> bool:
     return one.draft or not (one.removes or one.state == "removed")
 
 
-def _is_own(scope: Scope, lesson: Lesson, one: Version) -> bool:
-    """Whether the conversation wrote the version, or this skill's draft was made from it."""
+def _is_derived_from(scope: Scope, lesson: Lesson, one: Version) -> bool:
+    """Whether the conversation wrote the version, or is a source of the skill that it drafts."""
     made_from_it = (name in scope.turns or scope.is_root(name) for name in one.made_from)
     return _is_from(scope, lesson.handle, one) or any(made_from_it)
 

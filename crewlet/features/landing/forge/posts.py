@@ -48,7 +48,7 @@ class _Text(Struct, frozen=True):
     delivery: Delivery
 
     @property
-    def wording(self) -> PostDigest:
+    def post_digest(self) -> PostDigest:
         text = fields.text(self.post, "body").encode(errors="replace")
         return PostDigest(digest_of(text)[:16], seconds(self.post, "updated_at"))
 
@@ -57,7 +57,7 @@ class _Text(Struct, frozen=True):
         """Whether it was changed after the time of its delivery."""
         if self.post.get("is_outdated") or self.post.get("state") == "dismissed":
             return False
-        return self.wording.changed_at > self.delivery.at + AT_ONCE_S
+        return self.post_digest.changed_at > self.delivery.at + AT_ONCE_S
 
     def as_edit(self, at: float) -> Delivery:
         """Return the edit as a comment of its own at the time `at`.
@@ -81,18 +81,20 @@ def unread(posts: Iterable[Delivery], known: PostDigests, now: float) -> list[Un
         texts = list(_texts(post))
         # A new post that was already edited counts twice: as the post, and as an edit with its own
         # time. An approval may have come between the two, and the edit must end it.
-        first = {one.id: _UNREAD_EDIT if one.looks_edited else one.wording for one in texts}
+        initial_digests = {
+            one.id: _UNREAD_EDIT if one.looks_edited else one.post_digest for one in texts
+        }
         if texts[0].id not in known:
-            found.append(Unread(post, first))
+            found.append(Unread(post, initial_digests))
         for text in texts:
-            last = known.get(text.id, first[text.id])
-            if (at := _edited_at(text.wording, last, now)) is not None:
-                found.append(Unread(text.as_edit(at), {text.id: text.wording}))
+            last = known.get(text.id, initial_digests[text.id])
+            if (at := _edited_at(text.post_digest, last, now)) is not None:
+                found.append(Unread(text.as_edit(at), {text.id: text.post_digest}))
     return sorted(found, key=lambda one: one.post.at)
 
 
 def digests_of(posts: Iterable[Delivery]) -> PostDigests:
-    return {text.id: text.wording for post in posts for text in _texts(post)}
+    return {text.id: text.post_digest for post in posts for text in _texts(post)}
 
 
 def merged(known: PostDigests, added: PostDigests) -> PostDigests:
@@ -120,10 +122,10 @@ def _texts(post: Delivery) -> Iterator[_Text]:
         yield _Text(f"{id}-{line.get('id')}", line, post)
 
 
-def _edited_at(wording: PostDigest, last: PostDigest, now: float) -> float | None:
+def _edited_at(current: PostDigest, last: PostDigest, now: float) -> float | None:
     """Return when the text was edited, or None if it has not been since `last`."""
-    is_older_read = wording.changed_at < last.changed_at
-    if wording.digest == last.digest or is_older_read:
+    is_older_read = current.changed_at < last.changed_at
+    if current.digest == last.digest or is_older_read:
         return None
     # GitHub need not tell when a review was edited. If it does not, it counts as edited just now.
-    return wording.changed_at if wording.changed_at > last.changed_at else now
+    return current.changed_at if current.changed_at > last.changed_at else now

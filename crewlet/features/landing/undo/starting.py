@@ -44,8 +44,8 @@ async def begin(
 
     if not wanted.merges:
         return answer(f"{key} is undone already", changed=False)
-    blank = wanted.under_way or await _new_landing(controller, wanted)
-    async with controller.locked(blank) as apply:
+    initial = wanted.under_way or await _new_landing(controller, wanted)
+    async with controller.locked(initial) as apply:
         landing = before = await apply(None)
         if not landing.head or (may_start_again(landing) and not is_in_turn(controller, landing)):
             revert = await revert_of(host, wanted)
@@ -76,13 +76,14 @@ async def _new_landing(controller: LandingController, wanted: UndoRequest) -> La
     repo = controller.host.company().workspaces[controller.seat].repo
     stem = f"crewlet/{controller.seat}/undo-{wanted.key.lower()}-{wanted.listing[:7]}"
     for number in count(1):
-        blank = new_landing(repo, controller.seat, stem if number == 1 else f"{stem}-{number}")
-        landing = await controller.store.get(blank.id)
-        # Another command has just stored that one, if it was not among the open ones a moment ago.
+        candidate = new_landing(repo, controller.seat, stem if number == 1 else f"{stem}-{number}")
+        landing = await controller.store.get(candidate.id)
+        # Take a name that is free. Also take one whose landing has opened since `wanted` was read:
+        # a concurrent command has stored that landing for this same undo.
         if landing is None or (
             landing.is_open and landing not in wanted.open_landings and landing.state != "withdrawn"
         ):
-            return blank
+            return candidate
     raise AssertionError
 
 
@@ -91,7 +92,7 @@ async def _push_revert(
 ) -> inputs.Reverted | None:
     """Push the revert to the landing's branch. Return None if a person has pushed there since."""
     repository = revert.repository
-    # Without a landing, the branch exists only if a crash has followed its push.
+    # The branch may exist while the landing has no head: an earlier try crashed after its push.
     tip = (await repository.fetch(landing.branch)).get(HEADS + landing.branch, "")
     if landing.head and tip not in ("", landing.head):
         return None
@@ -120,7 +121,7 @@ async def ensure_item(controller: LandingController, landing: Landing) -> Landin
     """
     if landing.undo is None or landing.items:
         return landing
-    undo, board = landing.undo, ForgeTracker(controller.host)
+    undo, tracker = landing.undo, ForgeTracker(controller.host)
     new = CreateItem(
         title=f"Undo {undo.key}",
         body=_body(undo, landing),
@@ -130,8 +131,8 @@ async def ensure_item(controller: LandingController, landing: Landing) -> Landin
         references=(landing.branch,),
     )
     by = Author(name=NODE, role=SYSTEM, seat=landing.seat)
-    item = await board.with_reference(landing.branch) or await board.file(
-        new, by, board.op_id(undo.at, landing.id)
+    item = await tracker.with_reference(landing.branch) or await tracker.file(
+        new, by, tracker.op_id(undo.at, landing.id)
     )
     if item is None:
         again = f"`crewlet undo {argument(undo.key)}`"

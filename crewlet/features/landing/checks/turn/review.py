@@ -68,7 +68,9 @@ class AnswerReview:
         self._log = log
         self._note = CheckNote.of(log)
         self._turn_key = turn_key_of(log)
+        # A rerun is the same turn again, as after a crash.
         self._is_rerun = landing.last_turn.turn_key == self._turn_key
+        # True if a model runs the turn, so that a failure or a reminder can go back to it.
         self._can_fix = can_fix_failures(self._host.company(), turn.seat.handle)
         self._automerge = consent_at_start(self._host, turn).automerge
         self._merger = Merger(
@@ -93,15 +95,15 @@ class AnswerReview:
         tips = await self._merger.fetch("")
         if tips.head != self._landing.head:
             work = await self._merger.work_at(tips, branch.unpushed)
-            own = await item_for(self._host, self._turn, self._log, item_of(self._turn))
-            await self._merger.apply(inputs.Pushed(work, own))
+            turn_items = await item_for(self._host, self._turn, self._log, item_of(self._turn))
+            await self._merger.apply(inputs.Pushed(work, turn_items))
         landing = self._landing
         is_rerun = self._is_rerun
         if is_rerun and landing.state == "merged" and landing.check is not None:
             return await self._accept(landing.check)
-        if not is_rerun and not self._is_due():
+        if not is_rerun and not self._needs_verdict():
             return ""
-        # A rerun is the same turn again, as after a crash. Its work may have passed before.
+        # The work of a rerun may have passed its check before the crash.
         has_passed = is_rerun and landing.state not in ("pushed", "failed")
         if not has_passed and (ask_to_claim_again := await self._end_claims_after_loss()):
             return ask_to_claim_again
@@ -111,7 +113,9 @@ class AnswerReview:
             self._automerge = (await read_consent(self._host, landing, exact=False)).automerge
         await self._merger.apply(await self._describe_answer(tips))
         self._note.is_answered = True
-        result = await self._without_check(tips, branch.unpushed and branch.unpushed_and_why)
+        result = await self._verdict_without_check(
+            tips, branch.unpushed and branch.unpushed_and_why
+        )
         earlier = self._earlier_verdict()
         if result is None and await self._must_remind():
             earlier = await self._merger.check(tips, earlier)
@@ -123,7 +127,7 @@ class AnswerReview:
             return await self._after_failure(result, last_shown)
         return await self._accept(result)
 
-    def _is_due(self) -> bool:
+    def _needs_verdict(self) -> bool:
         """Whether this answer needs a verdict. One that only talks about checked work does not."""
         landing = self._landing
         if self._note.claims or ({NO_ITEM, *landing.claimed_states} & self._note.taken_back):
@@ -149,9 +153,8 @@ class AnswerReview:
         if loss in ("", note.loss) or not note.claims or not self._can_fix:
             return ""
         note.loss = loss
-        note.progress_at_claim = dict.fromkeys(
-            note.claims, ()
-        )  # unequal to any real value, so `_claim` lapses
+        # `()` equals no real progress, so `_claim_change` finds that each claim has lapsed.
+        note.progress_at_claim = dict.fromkeys(note.claims, ())
         await self._log.stage(note.row())
         return f"{sentences.NOT_POSTED} {loss} {CLAIM_AFTER_LOSS}"
 
@@ -181,7 +184,7 @@ class AnswerReview:
             base=tips.base_name,
             answer=cut(redacted_for_storage(log.answer or ""), MAX_ANSWER_CHARS),
             items=tuple(items),
-            claim=await self._claim(),
+            claim=await self._claim_change(),
             why_needs_person=await self._why_needs_person(tips),
             may_offer_delegated_work=has_model and self._merger.runner.spec.merges,
             has_outsider_text=bool(await state_of(turn).insiders_limit()),
@@ -200,7 +203,7 @@ class AnswerReview:
         told = (at for at in times if self._can_fix and at <= turn_start(self._log))
         return max(told, default=NEVER)
 
-    async def _claim(self) -> inputs.ClaimChange:
+    async def _claim_change(self) -> inputs.ClaimChange:
         """Return what this answer does to the claim; `inputs.Answered` explains the values."""
         landing = self._landing
         note = self._note
@@ -209,10 +212,8 @@ class AnswerReview:
         taken_back = {NO_ITEM, *landing.claimed_states} & note.taken_back
         if taken_back - note.claims.keys():  # and not claimed again
             return "lapsed"
-        for (
-            key,
-            progress,
-        ) in note.progress_at_claim.items():  # has the turn read more since its claim?
+        # A claim lapses if the turn has got a message or read a comment since it made the claim.
+        for key, progress in note.progress_at_claim.items():
             if progress != await reading_progress(self._host, self._turn, self._log, key):
                 return "lapsed"
         if note.claims:
@@ -319,7 +320,7 @@ class AnswerReview:
         noted = self._note.last_result
         return noted if noted is not None and noted.verdict == "passed" else self._landing.check
 
-    async def _without_check(self, tips: Tips, unpushed: str) -> CheckResult | None:
+    async def _verdict_without_check(self, tips: Tips, unpushed: str) -> CheckResult | None:
         """Return the verdict if it is known without running the check, or else None."""
         landing = self._landing
         spec = self._merger.runner.spec
@@ -363,8 +364,8 @@ class AnswerReview:
         if retries.needs_second_try(result, last_shown):
             result = await self._merger.attempt(await self._merger.on_current_base(), result)
         if result.verdict == "failed":
-            mender = retries.fixer_of(result, rechecks=0)
-            failed = inputs.Failed(result, mender, in_turn=True, is_rerun=self._is_rerun)
+            fixer = retries.fixer_of(result, rechecks=0)
+            failed = inputs.Failed(result, fixer, in_turn=True, is_rerun=self._is_rerun)
             await self._merger.apply(failed)
         return await self._accept(result)
 
@@ -390,5 +391,5 @@ class AnswerReview:
 
     async def _record_run(self, ran: CheckRun) -> None:
         check = self._merger.runner.spec.check
-        for landing in call_rows(CHECK, check, ran.output, failed=bool(ran.failure)):
-            await self._log.stage(stored(landing))
+        for row in call_rows(CHECK, check, ran.output, failed=bool(ran.failure)):
+            await self._log.stage(stored(row))

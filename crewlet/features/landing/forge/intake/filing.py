@@ -1,7 +1,8 @@
 """Files, reassigns, drops and reopens the item of an issue, as people ask on the forge.
 
 A person hands an issue over to an agent by a label, by assigning it, or by reopening it. That
-counts only if they may push, or have a role. The item's `ForgeLink` then records its issue.
+counts only if they are a writer (they may push), or have a role. The item's `ForgeLink` then
+records its issue.
 """
 
 from collections.abc import Collection, Sequence
@@ -46,7 +47,7 @@ class IssueFiler:
         self._forge = context.forge
         self._address = context.forge.address
         self._links = context.links
-        self._board = context.tracker
+        self._tracker = context.tracker
         self._people = context.people
         self._company = context.company
 
@@ -87,7 +88,7 @@ class IssueFiler:
         """Act on a hand-over: file the item, reopen it, or give it to the new seat."""
         is_reopening = event.payload["action"] == "reopened"
         seat = (item and item.assignee) if is_reopening else self._seat_for(event.payload)
-        if not seat or seat not in (wanted := await self._wanted(event)):
+        if not seat or seat not in (current_seats := await self._current_seats(event)):
             return
         if await self._is_overruled(event, item):
             return
@@ -96,7 +97,7 @@ class IssueFiler:
             if not is_taken and await self._context.needs_role(sender_of(event)):
                 await missing_roles.say_not_taken(self._forge, event)
             return
-        if not is_reopening and await self._is_superseded(event, wanted):
+        if not is_reopening and await self._is_superseded(event, current_seats):
             return
         if item is None:
             await self._file(event, seat)
@@ -121,18 +122,21 @@ class IssueFiler:
         history = await self._context.history((await self._links.of_item(item.id)).pull)
         return max((one.at for one in history if one.payload["action"] == "closed"), default=None)
 
-    async def _is_superseded(self, event: Delivery, wanted: Collection[str]) -> bool:
+    async def _is_superseded(self, event: Delivery, current_seats: Collection[str]) -> bool:
         """Whether this is an old hand-over that a later one follows.
 
         It is skipped, because its change to the item would make the later one look overruled.
         """
         is_old = self._context.ages.is_old(event.at)
-        return is_old and (await self._latest_hand_over(event, wanted)).id != event.id
+        return is_old and (await self._latest_hand_over(event, current_seats)).id != event.id
 
     async def _latest_hand_over(
         self, first: Delivery, among: Collection[str] | None = None
     ) -> Delivery:
-        """Return a writer's last hand-over since `first`, to a seat `among` these, or `first`."""
+        """Return the last hand-over since `first` by a person who may push, or else `first`.
+
+        With `among`, only a hand-over to one of those seats counts.
+        """
         for one in reversed(await self._context.history(number_of(first))):
             if one.at < first.at or one.payload["action"] not in ("labeled", "assigned"):
                 continue
@@ -150,7 +154,7 @@ class IssueFiler:
         if is_by_stranger and not (issue := await self._as_handed_over(event, seat)):
             return
         earlier = await self._posts(number_of(event), before=event)
-        quoted, omitted = await self._of_writers(earlier)
+        quoted, omitted = await self._writers_posts(earlier)
         comments = [*map(post_of, quoted)]
         new = CreateItem(
             title=issues.title_of(issue, is_by_stranger=is_by_stranger),
@@ -167,16 +171,18 @@ class IssueFiler:
         by = replace(by, outsider=is_by_stranger)  # items that are filed for it inherit this
         # Each try quotes these posts anew, so a crash after this write loses none.
         await self._links.add_digests(self._address, number_of(event), digests_of(earlier))
-        if item := await self._board.file(new, by, self._context.op_id(event)):
-            for (
-                one
-            ) in quoted:  # the quotes are a part of the task, but a refusal counts however early
+        if item := await self._tracker.file(new, by, self._context.op_id(event)):
+            # Quoted posts only become part of the task. A refusal among them is also recorded,
+            # because it counts even if it came before the hand-over.
+            for one in quoted:
                 if read_comment(fields.text(post_of(one), "body")).meaning == "no":
                     await self._context.record(one, {item.key: True})
             await self._link(event, item, issue, is_by_stranger=is_by_stranger)
-            await self._say_unset(event, comments if is_by_stranger else [issue, *comments])
+            await self._warn_of_early_automerge(
+                event, comments if is_by_stranger else [issue, *comments]
+            )
 
-    async def _say_unset(self, event: Delivery, quoted: Sequence[Payload]) -> None:
+    async def _warn_of_early_automerge(self, event: Delivery, quoted: Sequence[Payload]) -> None:
         """If one of these texts has `crewlet automerge`, say that it has come too early."""
         if any(AUTOMERGE in fields.text(one, "body").casefold() for one in quoted):
             marker = f"unset-{digest_of(event.id.encode())}"
@@ -193,14 +199,13 @@ class IssueFiler:
         latest = await self._latest_hand_over(event)
         if await hand_over.is_unchanged(self._context, issue, latest.at):
             return issue
-        filed = await self._board.with_reference(fields.text(issue, "html_url"))
+        filed = await self._tracker.with_reference(fields.text(issue, "html_url"))
         if filed and filed.state in OPEN_STATES and filed.body.startswith(issues.source_of(issue)):
-            await self._link(
-                event, filed, issue, is_by_stranger=True
-            )  # an earlier try has filed it
+            # An earlier try has filed the item, so only its link is missing.
+            await self._link(event, filed, issue, is_by_stranger=True)
         else:
             await self._links.withhold(self._address, number_of(event))
-            await hand_over.ask_again(self._forge, self._board, seat, latest)
+            await hand_over.ask_again(self._forge, self._tracker, seat, latest)
         return {}
 
     async def _link(
@@ -220,7 +225,7 @@ class IssueFiler:
         earlier = takewhile(lambda one: one.id != before.id, await self._context.history(number))
         return await self._context.posts_in(earlier)
 
-    async def _of_writers(self, posts: Sequence[Delivery]) -> tuple[list[Delivery], int]:
+    async def _writers_posts(self, posts: Sequence[Delivery]) -> tuple[list[Delivery], int]:
         """Return the writers' posts that have a text, and how many such posts others wrote."""
         posts = [one for one in posts if issues.copied_text_of(post_of(one))]
         kept = [one for one in posts if await self._people.access_of(sender_of(one)) == "writer"]
@@ -231,7 +236,7 @@ class IssueFiler:
     async def _end(self, event: Delivery, item: Detail) -> None:
         """Close the item if its issue is closed, or no longer given to any agent."""
         is_about_seat = event.payload["action"] == "closed" or self._seat_for(event.payload)
-        if item.state not in OPEN_STATES or not is_about_seat or await self._wanted(event):
+        if item.state not in OPEN_STATES or not is_about_seat or await self._current_seats(event):
             return
         if self._context.ages.overrules_ending(event.at, item):
             return
@@ -254,7 +259,7 @@ class IssueFiler:
 
     async def _reopen(self, event: Delivery, item: Detail, seat: str | None) -> None:
         """Reopen the item, and quote in one comment what writers posted while it was closed."""
-        quoted, omitted = await self._of_writers(await self._missed(event, item))
+        quoted, omitted = await self._writers_posts(await self._missed_posts(event, item))
         link = await self._links.of_item(item.id)
         has_outsider_text = any(self._people.author(sender_of(one)).guest for one in quoted)
         # If the agent's replies have not gone to the forge so far, they start only after a quote.
@@ -280,9 +285,9 @@ class IssueFiler:
         await self._change(event, item, state="todo", assignee=seat, comment=comment)
         if quoted:
             await self._links.settle_quoted(self._address, item.id, record)
-            await self._say_unset(event, [*map(post_of, quoted)])
+            await self._warn_of_early_automerge(event, [*map(post_of, quoted)])
 
-    async def _missed(self, reopening: Delivery, item: Detail) -> list[Delivery]:
+    async def _missed_posts(self, reopening: Delivery, item: Detail) -> list[Delivery]:
         """Return the uncopied posts on the issue and pull request since the item last opened."""
         link = await self._links.of_item(item.id)
         since = self._context.ages.opened(item)
@@ -306,9 +311,9 @@ class IssueFiler:
         """Update the item in the name of the person who caused the event."""
         by = self._people.author(sender_of(event))
         change = UpdateItem(key=item.key, **changes)
-        await self._board.write(UPDATE, change, by, self._context.op_id(event))
+        await self._tracker.write(UPDATE, change, by, self._context.op_id(event))
 
-    async def _wanted(self, event: Delivery) -> set[str]:
+    async def _current_seats(self, event: Delivery) -> set[str]:
         """Return the seats that the issue is for now. A later event may have undone this one."""
         issue = await self._forge.issue(number_of(event))
         return {self._seat_for(added) for added in issues.additions(issue, event.payload)} - {""}
