@@ -69,6 +69,8 @@ class EventRows:
                 turn, state, events.text, self._agents.threads, persons_texts
             )
             rows = [*before, events, *rows_after(turn, state)]
+        # Note that an outsider, such as a customer, has written in this conversation. A turn that
+        # works for an outsider must do without some tools.
         if any(map(is_marked, turn.events)) and not self._log.note(OUTSIDER):
             rows.insert(0, Note(key=OUTSIDER, text="1"))
         for row in rows:
@@ -98,7 +100,7 @@ class EventRows:
         )
         trusted = self._are_trusted(turn)
         words = "" if trusted else self._own_words(shown)
-        if words:
+        if words:  # `words` has the node's advice, so do not repeat it in the events' bodies
             shown = tuple(replace(one, body=one.body.removesuffix(advice_in(one))) for one in shown)
         return Events(
             turn_id=turn.turn_id,
@@ -108,6 +110,7 @@ class EventRows:
             trusted=trusted,
             words=words,
             sent_at=max(sent_times(turn).values(), default=None),
+            # A log without a conversation names the conversation that its question serves.
             root=None if conversation_in(turn) else asked_for(turn),
         )
 

@@ -1,8 +1,12 @@
 """Tags each lesson or episode in a logged text with the id of its origin. No I/O.
 
-An erasure finds the copies in other conversations' logs by these tags, whatever their wording. A
-copy has a tag at each end, so it is still found after either end was cut off. Models and people
-read the texts without tags. Only an agent program gets them, because its echo is what is logged.
+A lesson or an episode (the record of a past turn) comes from one conversation, its origin, and is
+copied into the prompts of others. When the origin is erased, the copies in those conversations'
+logs are found by their tags, whatever their wording: `<lesson:ID>Run the tests first.</lesson:ID>`.
+
+A copy has a tag at each end, so it is still found after either end was cut off. Models and people
+read the texts without tags. Only an agent program gets the tags, because the node logs the prompt
+as that program echoes it.
 """
 
 import re
@@ -25,11 +29,17 @@ ANY_ORIGIN: Final = "0" * ID_CHARS
 """The id of a copy whose origin is not known. Each erasure removes it."""
 
 PROGRAM_COPIES: Final = "program_copies"
-"""The key of the note with an empty copy for each origin that a program's sessions were told of."""
+"""The key of the log's note that lists the origins of the copies that an agent program has got.
+
+The program's session keeps those copies, so an erasure of one of the origins must drop the session.
+The note has an empty pair of tags for each origin, so that it is found like any other copy.
+"""
 
 MAX_NOTED: Final = 200
+"""The most origins in that note. With more, it lists only ANY_ORIGIN."""
 
 _TAG: Final = re.compile(rf"<(/?)(lesson|episode):([0-9a-f]{{{ID_CHARS}}})>")
+"""The groups are: 1 the slash of a closing tag, 2 the kind, 3 the id of the origin."""
 
 
 def origin_id(origin: str) -> str:
@@ -65,6 +75,7 @@ def without(ids: Collection[str], text: str) -> str:
     A copy that has lost a tag reaches to the next tag on that side, or to the end of the text.
     """
     pieces = []
+    # Look at each stretch of text between two tags. None stands for the text's start or end.
     for before, after in pairwise([None, *_TAG.finditer(text), None]):
         opens = before is not None and not before[1] and before[3] in ids
         closes = after is not None and bool(after[1]) and after[3] in ids

@@ -57,7 +57,7 @@ class WatchedCommand:
         self.checkout = job.workspace.path if job.workspace else None
         self.since_ns = time.time_ns() - _FILE_CLOCK_LAG_NS
         self.note = ""
-        self.taken = 0
+        self.blamed_bytes = 0
         """The bytes that it has written, once it is ended for that; else 0."""
         self.stop: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         # By folder, the highest free space of its disk since the start or the last `measure`.
@@ -74,6 +74,7 @@ class WatchedCommand:
         for folder, most in self._most_free.items():
             space = _space(folder)
             self._most_free[folder] = max(most, space.free)
+            # A small loss does not count, or a disk that stays low would be measured at each check.
             if space.low and most - space.free > min(space.reserve // 8, most // 2):
                 return True
         return False
@@ -93,9 +94,9 @@ class WatchedCommand:
         files = await asyncio.to_thread(written_since, self.since_ns, low)
         size = size_of(files) + await asyncio.to_thread(written_files.unlinked_bytes, low)
         lost = max(free - spaces[folder].free for folder, free in self._free_at_start.items())
-        has_a_share = size > max(lost / 10, written_files.EDITS_BYTES)
-        writes_on = size > self._measured + written_files.EDITS_BYTES
-        if has_a_share or writes_on or len(files) == written_files.MAX_FILES:
+        has_caused_loss = size > max(lost / 10, written_files.EDITS_BYTES)
+        keeps_writing = size > self._measured + written_files.EDITS_BYTES
+        if has_caused_loss or keeps_writing or len(files) == written_files.MAX_FILES:
             return size
         self._measured = size
         self._most_free = {folder: spaces[folder].free for folder in self._most_free}
@@ -110,7 +111,7 @@ class _Commands:
         self._judging = asyncio.Lock()
 
     async def guard(self, command: WatchedCommand) -> None:
-        while not command.taken:
+        while not command.blamed_bytes:
             await asyncio.sleep(LOOK_S)
             await self.judge(command)
 
@@ -119,13 +120,14 @@ class _Commands:
         if not command.is_short_of_space():
             return
         async with self._judging:
-            if any(one.taken for one in self.running):  # its space is about to come back
+            if any(one.blamed_bytes for one in self.running):  # its space is about to come back
                 return
             suspects = [one for one in self.running if one.is_short_of_space()]
             sizes = {one: await one.measure() for one in suspects}
             for one, size in sizes.items():
+                # Several commands may fill the disk together. Those that wrote far less go on.
                 if size > max(sizes.values()) / 4:
-                    one.taken = size
+                    one.blamed_bytes = size
                     one.end()
 
 
@@ -162,7 +164,7 @@ async def watched(
     finally:
         try:
             await commands.judge(command)  # it may have filled the disk between two checks
-            if command.taken:
+            if command.blamed_bytes:
                 command.note = await _clean_up(command)
                 log.warning("command_filled_disk", seat=job.seat.handle, reason=command.note)
                 if ends_turn:
@@ -209,14 +211,16 @@ async def _clean_up(command: WatchedCommand) -> str:
         return "untracked" if is_new and not file.name.startswith(".git/") else "tracked"
 
     done = await asyncio.to_thread(_free_bulk, command, kind_of)
-    cause = f"the command was ended because it filled the disk with {command.taken // MIB} MiB"
+    cause = (
+        f"the command was ended because it filled the disk with {command.blamed_bytes // MIB} MiB"
+    )
     return "; ".join([cause, *done, "make it write less before you run it again"])
 
 
 def _free_bulk(command: WatchedCommand, kind_of: Callable[[WrittenFile], Kind]) -> list[str]:
     """Delete or shorten the files that take most of the space. Return what was done, in words."""
     files = written_since(command.since_ns, command.folders())
-    bulk = written_files.bulk_of(files, kind_of, max(command.taken, size_of(files)))
+    bulk = written_files.bulk_of(files, kind_of, max(command.blamed_bytes, size_of(files)))
     cut: list[WrittenFile] = []
     deleted: list[WrittenFile] = []
     for file in sorted(bulk, key=lambda one: one.name, reverse=True):  # a folder comes last

@@ -1,6 +1,8 @@
 """Decides when a model is told what changes between turns, such as the time. No I/O.
 
-These texts are logged after the history, so that they never change a request's cached start.
+A turn's `situation` maps each topic, such as the time or the briefing, to its current text. The
+model gets a new message for a topic only if that text has changed. These messages are logged after
+the history. In the system prompt, each change would make the provider's prompt cache miss.
 """
 
 from collections.abc import Mapping, Sequence
@@ -35,12 +37,14 @@ def news(
     hints = []
     if latest and not _is_due(messages[max(latest.values()) :], now):
         return []
+    # If the last message is new input, the model is shown the hints in front of that input.
     leads = bool(messages) and is_input(messages[-1])
     for topic, text in situation.items():
         update = _update(topic, text) if topic in latest else text
         caveat = BEFORE_CALLS if resumed and text and topic not in (TIME, ANSWER) else ""
-        same = (text, update, text + caveat, update + caveat)
-        if topic in latest and messages[latest[topic]]["content"] in same:
+        # The same text may have been told as the first or as an update, with or without the caveat.
+        wordings = (text, update, text + caveat, update + caveat)
+        if topic in latest and messages[latest[topic]]["content"] in wordings:
             continue
         if update:
             meta = Metadata(kind="hint", topic=topic, at=now, leads=leads)

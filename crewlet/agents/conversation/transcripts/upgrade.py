@@ -72,14 +72,14 @@ class OldLog:
             first += READ_AHEAD
 
 
-class _Moved(Transcript):
+class _MigratingTranscript(Transcript):
     """A `Transcript` whose first rows are in format 2, so that packing it moves them.
 
     `latest` has the old rows of its latest turn.
     """
 
-    def __init__(self, keeping: LogStorage, handle: str, old: OldLog, latest: Span) -> None:
-        super().__init__(keeping, handle, latest.conversation)
+    def __init__(self, storage: LogStorage, handle: str, old: OldLog, latest: Span) -> None:
+        super().__init__(storage, handle, latest.conversation)
         self._old = old
         self._latest = latest
 
@@ -95,54 +95,59 @@ class _Moved(Transcript):
             label = self._packed.label if self._packed else None
             first = label.first if label and label.log_id == old.log_id else 0
             async for turn in _turns(self._old, old, first):
-                await self._pack_turn(turn, turn.starts[-1][1] + self._storage.retention)
+                _, began_at = turn.starts[-1]
+                await self._pack_turn(turn, began_at + self._storage.retention)
         await super()._pack_rows(known)
 
 
-async def _turns(log: OldLog, like: Span, first: int) -> AsyncIterator[Span]:
+async def _turns(log: OldLog, latest: Span, first: int) -> AsyncIterator[Span]:
     """Yield the old log's turns from the position `first`, or from its oldest remaining row.
 
-    `like` is the log's latest turn. Rows expire oldest first, so a binary search finds the oldest
+    `latest` is the log's latest turn. Rows expire oldest first, so a binary search finds the oldest
     that is left.
+
+    Rows whose turn has lost its `start` row are yielded together with the next turn.
     """
     low = max(1, first)
-    high = like.first
+    high = latest.first
     if low < high and await log.value_at(low) is None:
         while low < high:
             middle = (low + high) // 2
             found = await log.value_at(middle) is not None
             low, high = (low, middle) if found else (middle + 1, high)
+    # `values` collects one turn's rows, from the position `low` on. The next `start` row ends it.
     values: list[bytes] = []
-    started = False
-    while low + len(values) <= like.last:
+    has_start_row = False
+    while low + len(values) <= latest.last:
         async for value in log.scan(low + len(values)):
             if started_at(value) is not None:
-                if started:
-                    yield replace(like, first=low, rows=raw(values))
+                if has_start_row:
+                    yield replace(latest, first=low, rows=raw(values))
                     low = low + len(values)
                     values = []
-                started = True
+                has_start_row = True
             values.append(value)
-        if low + len(values) <= like.last:  # a row has expired meanwhile, and those before it
+        if low + len(values) <= latest.last:  # a row has expired meanwhile, and those before it
             low = low + len(values) + 1
             values = []
-            started = False
-    if started:
-        yield replace(like, first=low, rows=raw(values))
+            has_start_row = False
+    if has_start_row:
+        yield replace(latest, first=low, rows=raw(values))
 
 
-async def _move(keeping: LogStorage, entry: Entry) -> None:
+async def _move(storage: LogStorage, entry: Entry) -> None:
     """Move one log, whose head is this entry.
 
     The head is erased last, so that the next run finds a log whose move was interrupted.
     """
-    store = keeping.store
+    store = storage.store
     handle = entry.key.partition(".")[0]
     try:
         old = OldLog(store, handle, msgspec.json.decode(entry.value, type=Head))
         if (latest := await old.latest()) is not None:
-            # The sweeper erases open rows.
-            await _Moved(keeping, handle, old, latest).read_and_pack()
+            # Packing writes the turns in the newer format, so the old rows can then be erased.
+            # Any unpacked rows of the newer format are left for the sweeper to erase.
+            await _MigratingTranscript(storage, handle, old, latest).read_and_pack()
             if last := await store.get(CONVERSATIONS, f"{old.prefix}{latest.last}"):
                 await store.erase(CONVERSATIONS, old.prefix, last.revision)
     except (msgspec.MsgspecError, UnreadableRow) as error:  # the node must still start
@@ -153,7 +158,7 @@ async def _move(keeping: LogStorage, entry: Entry) -> None:
 
 async def _move_logs(upgrade: Upgrade) -> None:
     store = archive_of(upgrade.store)
-    keeping = LogStorage(
+    storage = LogStorage(
         store, upgrade.clock, timedelta(hours=upgrade.settings.log_retention_hours)
     )
     heads: list[Entry] = []
@@ -166,7 +171,7 @@ async def _move_logs(upgrade: Upgrade) -> None:
     await upgrade.each(keys, read, at_once=READ_AHEAD)
     # Move the logs in the order in which they were last used. Listings sort by the order of
     # writing, and the broker then reads each of its files only once.
-    await upgrade.each(sorted(heads, key=lambda one: one.revision), partial(_move, keeping))
+    await upgrade.each(sorted(heads, key=lambda one: one.revision), partial(_move, storage))
 
 
 MOVE_LOGS: Final = Step("conversation logs", _move_logs)

@@ -1,8 +1,12 @@
 """The row of attempts that one client shares among the mailboxes whose turns begin together.
 
-It has an entry for each such mailbox, until the mailbox's own row is as new. The server cannot
-check several fences in one write. Instead each fence names its writer, and an entry counts only
-while the mailbox's fence names the writer of that row (docs/internals/adr/0048).
+Before a turn begins, the delivery attempts of its messages are stored, normally in the mailbox's
+own row. Each write waits for the disk, so turns that begin together use one write to a shared row.
+That row has a part for each of their mailboxes, until the mailbox's own row has caught up.
+
+A client that has lost a mailbox must not change its attempts. But the server cannot check the
+fences of several mailboxes in one write. So readers check instead: a part counts only while its
+mailbox's fence names the client that wrote the shared row (docs/internals/adr/0048).
 """
 
 from typing import Final

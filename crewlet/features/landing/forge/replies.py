@@ -61,8 +61,9 @@ async def post_replies(forges: Forges, forge: Forge, failures: ThreadFailures) -
         seats = forges.host.company().workspaces
         new = (one for one in page.value.changes if _is_for_forge(one, seats))
         for one in dict.fromkeys([*waiting, *new]):
-            is_next = all(other.key != one.key for other in failed)  # keep each item's in order
-            if not (is_next and await _post(forges, forge, one, freshness, failures)):
+            # Post each item's comments in order: one that has failed holds back the later ones.
+            no_earlier_failed = all(other.key != one.key for other in failed)
+            if not (no_earlier_failed and await _post(forges, forge, one, freshness, failures)):
                 failed.append(one)
         waiting = []
         if len(failed) > MAX_UNPOSTED:
@@ -105,6 +106,7 @@ async def _post(
     """Post one comment if it belongs on the forge. Return False if it must be tried again."""
     if change.field != "comment":
         return await _post_undo(forges, forge, change, failures)
+    # `change.new` is the comment's number. Read up to it, so that it is `item.comments[-1]`.
     wanted = Show(key=change.key, comments=_LOOK_BACK, comments_before=int(change.new or 0) + 1)
     try:
         shown = await forges.host.state_logs.read(SHOW, wanted, surface="rest", freshness=freshness)
@@ -127,8 +129,9 @@ async def _post(
     is_private = not (link.replies_to or verdict)
     if is_private or any(_is_description(comment, landing) for landing in landings):
         return True
-    is_reached = comment.ask and comment.ask not in forges.host.disabled.known
-    asked = forges.host.company().seat(comment.ask) if is_reached else None
+    # A question mentions the person who is asked by their login, unless their seat is disabled.
+    asks_enabled_seat = comment.ask and comment.ask not in forges.host.disabled.known
+    asked = forges.host.company().seat(comment.ask) if asks_enabled_seat else None
     login = asked.account(f"{forge.address.vendor}_login") if asked and not asked.is_agent else ""
     text = _text_of(comment, answer, verdict, login)
     hints = HintPoster(forges, forge)
@@ -174,6 +177,8 @@ async def _thread_of_comment(
         return 0
     wanted = ItemHistory(key=reply.key, since=position_text(copy.position))
     page = await forges.host.state_logs.read(HISTORY, wanted, surface="rest", freshness=freshness)
+    # The last comment copied from the forge is the one replied to, unless a person has commented
+    # in the tracker since. A person's comment has no `turn`.
     between = (one for one in page.value.changes if start_of(one.position) < end)
     return 0 if any(one.field == "comment" and not one.turn for one in between) else copy.number
 

@@ -37,9 +37,9 @@ class Callers:
         self._written: Position | None = None
 
     def send(self, request: Request) -> None:
-        if request.command is not None:
+        if request.command is not None:  # a request without a command is a read
             self._plan(self.operation(request.command, request.args), 0.0)
-        elif machine := self._pick(1):
+        elif machine := self._pick(min_version=1):
             key = None if request.args is None else request.args.key
             self._runtime.spawn(self._read(machine, key), machine.incarnation)
 
@@ -62,6 +62,8 @@ class Callers:
         attempts = self._audit.attempts.setdefault(op.id, [])
         attempts.append(attempt)
         self._world.note("write", machine.name, op.id[-6:], op.command.name, op.args)
+        # `fresh` promises that the id was never sent. Half of the first attempts say so, so that
+        # the writer is tested with and without that promise.
         fresh = len(attempts) == 1 and self._random.random() < 0.5
         incarnation = machine.incarnation
         try:
@@ -118,12 +120,12 @@ class Callers:
             freshness = Freshness(level="stale" if roll < 0.93 else "consistent_prefix")
         await self.read(machine, key, freshness)
 
-    def _pick(self, version: int) -> Machine | None:
+    def _pick(self, min_version: int) -> Machine | None:
         """Return a random live node of at least this version, or None."""
         candidates = [
             one
             for one in self._machines.values()
-            if one.incarnation.alive and one.version >= version
+            if one.incarnation.alive and one.version >= min_version
         ]
         return self._random.choice(candidates) if candidates else None
 
@@ -133,6 +135,7 @@ class Callers:
 
     def _begin(self, op: Operation) -> None:
         """Start an attempt on a random node. If the node crashes, the outcome is `unknown`."""
+        # Nodes run version 1 or 2 of the code. Only version 2 knows the commands in NEWER.
         machine = self._pick(2 if op.command.name in NEWER else 1)
         if machine is None:
             self.busy -= 1

@@ -33,6 +33,8 @@ def unsent_reviews(landing: Landing, snapshot: PullSnapshot) -> list[BotReview]:
     """
     sent = landing.pull.sent_bot_reviews if landing.pull else SentBotReviews()
     new = (one for one in snapshot.bots if one.id not in sent.reviews)
+    # A review that requests changes (`objects`) is always sent. One with comments on lines is sent
+    # if it is that bot's first, or if the agent has had no comments on lines yet.
     return [
         one for one in new if one.objects or (one.has_lines and (one.is_first or not sent.lines))
     ]

@@ -1,8 +1,9 @@
 """The rules for a revert that the node makes at a person's command, and for the work's return.
 
-A revert is a branch like any other, with an item of its own. These rules only begin its landing:
-the command counts as its approval, and no agent gets a failure until a person asks for that. No
-I/O.
+A revert is a branch like any other, with a tracker item of its own. These rules only begin its
+landing: `reverted` takes the revert's commit, and `filed` its item. Once the landing has both, the
+person's command counts as the approval. If the revert has a conflict or fails its check, no agent
+is told to fix it until a person asks for that. No I/O.
 """
 
 from msgspec.structs import replace
@@ -84,7 +85,8 @@ def _approve_or_ask(landing: Landing) -> Landing:
             fixer="person",
         )
         return with_effects(with_verdict(landing, check_result), AskForHelp())
-    # The command showed the person no objections, so those on the revert's item still count.
+    # An approval overrides only the objections that its giver was shown. The command shows none, so
+    # an objection on the revert's item still holds the merge.
     approval = Act(effect="yes", by=undo.by, at=undo.at, commit=landing.head, shown_act_ids=())
     landing = with_approval(replace(landing, claimed_commit=landing.head), approval)
     return approved(landing, sentences.said_yes(landing), in_turn=False)
