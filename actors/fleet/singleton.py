@@ -42,7 +42,7 @@ class SingletonState(Struct):
 
     spec: SingletonSpec
     lease: SeatLease | None = None
-    drainer: Address | None = None
+    drainer: Address | None = None  # the actor that has asked for a drain, and waits for its end
 
 
 class _RestartDue(Struct, frozen=True):
@@ -54,62 +54,62 @@ class SingletonActor(Actor):
 
     def __init__(self, desired: SingletonState) -> None:
         super().__init__()
-        self._desired = desired
+        self._singleton = desired
         self._running = False
 
     def pre_start(self) -> None:
-        if self._desired.drainer is not None:
-            self._report()
-        elif self._desired.lease is not None:
+        if self._singleton.drainer is not None:
+            self._report_drained()
+        elif self._singleton.lease is not None:
             self.timer("again", RESTART_PAUSE_S, _RestartDue())
 
     @handles(StartConsumer)
-    def on_establish(self, request: StartConsumer, sender: Address) -> None:
-        self._desired.lease = request.lease
-        self.tell(sender, ConsumerStarted(self._desired.spec.name))
+    def on_start_consumer(self, request: StartConsumer, sender: Address) -> None:
+        self._singleton.lease = request.lease
+        self.tell(sender, ConsumerStarted(self._singleton.spec.name))
         self._begin()
 
     @handles(_RestartDue)
-    def on_again(self, _: _RestartDue, sender: Address) -> None:
+    def on_restart_due(self, _: _RestartDue, sender: Address) -> None:
         self._begin()
 
     def _begin(self) -> None:
-        lease = self._desired.lease
-        if lease is not None and self._desired.drainer is None and not self._running:
+        lease = self._singleton.lease
+        if lease is not None and self._singleton.drainer is None and not self._running:
             self._running = True
-            self.effect(self._desired.spec.run(lease), tag="run")
+            self.effect(self._singleton.spec.run(lease), tag="run")
 
     @handles(EffectEnded)
     def on_ended(self, ended: EffectEnded, sender: Address) -> None:
         self._running = False
-        if self._desired.drainer is not None:
-            self._report()
+        if self._singleton.drainer is not None:
+            self._report_drained()
             return
         if ended.error is not None:
             level, error = level_of(ended.error, logging.ERROR), repr(ended.error)[:200]
-            log.log(level, "singleton_failed", name=self._desired.spec.name, error=error)
+            log.log(level, "singleton_failed", name=self._singleton.spec.name, error=error)
         self.timer("again", RESTART_PAUSE_S, _RestartDue())
 
     @handles(DrainConsumer, urgent=True)
     def on_drain(self, _: DrainConsumer, sender: Address) -> None:
-        self._desired.drainer = sender
+        self._singleton.drainer = sender
         self.cancel_timer("again")
         if self._running:
             self.cancel("run")
         else:
-            self._report()
+            self._report_drained()
 
     @handles(CancelTurns, urgent=True)
-    def on_cut(self, _: CancelTurns, sender: Address) -> None:
+    def on_cancel_turns(self, _: CancelTurns, sender: Address) -> None:
         """Ignored: the drain has already cancelled the task."""
 
     @handles(SetUnconfirmed, urgent=True)
     def on_unconfirmed(self, _: SetUnconfirmed, sender: Address) -> None:
         """Ignored: the task checks its lease itself."""
 
-    def _report(self) -> None:
+    def _report_drained(self) -> None:
         """Tell the actor that asked for the drain that the task has ended."""
-        asker = self._desired.drainer
-        self._desired.drainer = None
+        asker = self._singleton.drainer
+        self._singleton.drainer = None
         if asker is not None:
-            self.tell(asker, Drained(self._desired.spec.name, ()))
+            self.tell(asker, Drained(self._singleton.spec.name, ()))

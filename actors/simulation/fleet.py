@@ -17,9 +17,9 @@ from actors.simulation.sometimes import Sometimes
 from actors.simulation.world import World
 
 BROKER_NOTICES_S: Final = 30.0
-"""The broker closes the connection of a process that died behind a cut within this time."""
+"""The broker closes the connection of a process that died on a cut link within this time."""
 
-FIRST_VIOLATION_ENDS: Final = 1
+MAX_VIOLATIONS: Final = 1
 """The number of violations at which the run stops."""
 
 
@@ -60,7 +60,7 @@ class Fleet:
 
     def _fail(self, invariant: str, text: str) -> None:
         self.violations.append(Violation(invariant, self.world.now, self.world.step, text))
-        if len(self.violations) >= FIRST_VIOLATION_ENDS:
+        if len(self.violations) >= MAX_VIOLATIONS:
             self.world.stop()
 
     def fail(self, invariant: str, text: str) -> None:
@@ -101,7 +101,7 @@ class Fleet:
         """Start a process, unless one runs."""
         if host.up:
             return
-        host.inc += 1
+        host.inc += 1  # the incarnation, which numbers the host's processes
         host.booted = self.world.now
         knobs = self.plan.knobs
         chance = self.chance
@@ -121,13 +121,13 @@ class Fleet:
         host.connection = SimulatedConnection(self.world, process, host.line)
         host.office = self.site.join(host)
         self.history.add("fault", node=host.name, inc=host.inc, code="boot")
-        process.bring(self._begin, host, process)
+        process.bring(self._start_program, host, process)
 
-    def _begin(self, host: Host, process: Process) -> None:
+    def _start_program(self, host: Host, process: Process) -> None:
         task = process.create_task(self.site.program(host))
-        task.add_done_callback(lambda done: self._begun(host, process, done))
+        task.add_done_callback(lambda done: self._on_program_done(host, process, done))
 
-    def _begun(self, host: Host, process: Process, done: asyncio.Task[None]) -> None:
+    def _on_program_done(self, host: Host, process: Process, done: asyncio.Task[None]) -> None:
         """Restart a process whose program failed to start."""
         if not done.cancelled() and done.exception() is not None and process.alive:
             self.history.add(
@@ -140,6 +140,7 @@ class Fleet:
         process = host.process
         if process is None or not process.alive:
             return
+        # The last few writes of the process may never reach the broker.
         host.connection.hold_back(self.chance.randint(0, self.plan.knobs.hold_back))
         self.history.add("fault", node=host.name, inc=host.inc, code="crash", key=why)
         self._end(host, process)
@@ -150,21 +151,21 @@ class Fleet:
         process.kill()
         host.runtime = None
         host.points.clear()
-        office = host.office
+        broker_side = host.office
         connection = host.connection
-        reached = host.line.up and not host.line.mute
-        notices_s = host.line.latency() if reached else BROKER_NOTICES_S * self.chance.random()
-        self.world.call_later(notices_s, office.gone)
+        is_link_up = host.line.up and not host.line.mute
+        notices_s = host.line.latency() if is_link_up else BROKER_NOTICES_S * self.chance.random()
+        self.world.call_later(notices_s, broker_side.gone)
         connection.close()
-        self._look_for_faults(process)
+        self._report_uncaught(process)
 
-    def _look_for_faults(self, process: Process) -> None:
+    def _report_uncaught(self, process: Process) -> None:
         """An uncaught exception in a process is a bug in the code under test."""
         for broken in process.broken:
             self.fail("code", f"{process.name}: {broken!r}"[:500])
 
     def pause(self, host: Host, length_s: float, calls: int) -> None:
-        """SIGSTOP, and SIGCONT after a while."""
+        """SIGSTOP after up to `calls` more callbacks, and SIGCONT after `length_s`."""
         process = host.process
         if process is None or not process.alive or process.stopped:
             return
@@ -220,5 +221,5 @@ class Fleet:
         """Kill all processes at the end of the run."""
         for host in self.hosts:
             if host.process is not None and host.process.alive:
-                self._look_for_faults(host.process)
+                self._report_uncaught(host.process)
                 host.process.kill()

@@ -66,8 +66,8 @@ class FrameContext:
         post = await self._api.post(post_id)
         channel = await self._api.channel(identifier(post, "channel_id"))
         data = {**fields.obj(frame, "data"), **_channel_fields(channel)}
-        answered = {key: identifier(post, key) for key in ("user_id", "root_id")}
-        return {**frame, "data": data, CONTEXT: {"post": answered}}
+        reacted_to = {key: identifier(post, key) for key in ("user_id", "root_id")}
+        return {**frame, "data": data, CONTEXT: {"post": reacted_to}}
 
     async def frame_of(self, post: Payload, channel: Payload, account: str) -> Payload:
         """Build the frame that the websocket would have sent for a fetched post."""

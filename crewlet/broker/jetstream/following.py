@@ -33,7 +33,11 @@ SILENT_S: Final = 2.0
 
 
 async def extent_of(api: Api, bucket: Bucket | None, known: Extent) -> tuple[Extent, bool]:
-    """See `FollowsLogs`. Raises as `Api` does."""
+    """Return the first and last position of the bucket's log, or without a bucket of the events.
+
+    The flag is False if the positions up to `known` may have other contents now. Raises as `Api`
+    does.
+    """
     stream = names.EVENTS if bucket is None else names.bucket(names.log_of(bucket))
     slots = POSITIONS_PER_MESSAGE if bucket is None else 1  # the positions of one message
     try:
@@ -55,12 +59,17 @@ async def extent_of(api: Api, bucket: Bucket | None, known: Extent) -> tuple[Ext
 async def rows_between(
     api: Api, bucket: Bucket, after: int, last: int
 ) -> AsyncIterator[list[Entry]]:
-    """See `FollowsLogs`."""
-    stream, head = names.bucket(names.log_of(bucket)), len(names.keys_of(bucket, ""))
+    """Yield pages of the bucket's writes above the sequence `after`, at least up to `last`."""
+    stream, prefix_length = names.bucket(names.log_of(bucket)), len(names.keys_of(bucket, ""))
     with as_port_errors():
         async for page in _messages_between(api, stream, names.keys_of(bucket), after, last):
             yield [
-                Entry(one.subject[head:], one.body, one.sequence, names.is_marker(one.headers))
+                Entry(
+                    one.subject[prefix_length:],
+                    one.body,
+                    one.sequence,
+                    names.is_marker(one.headers),
+                )
                 for one in page
             ]
 
@@ -91,7 +100,10 @@ async def _messages_between(
 async def _read_by_consumer(
     api: Api, stream: str, pattern: str, after: int, last: int
 ) -> AsyncIterator[list[StreamMessage]]:
-    """Yield the next matches without a gap. It may end early. The server deletes an idle one."""
+    """Yield the next matches without a gap. The caller must read on if this ends before `last`.
+
+    If the consumer is not deleted here, the server deletes it once it is idle.
+    """
     name = f"rows_{secrets.token_hex(8)}"
     config = consumer_of(name, pattern, after + 1) | {"headers_only": False}
     request = {"stream_name": stream, "config": config}
@@ -112,6 +124,7 @@ async def _page(api: Api, consumer: str, count: int) -> list[StreamMessage]:
 
     def take(message: NatsMessage) -> None:
         receipt = receipts.read(message.reply)  # a status of the server has none
+        # `turn` numbers the consumer's deliveries, so a jump means that one was lost.
         if done.is_set() or receipt is None or receipt.turn != count + len(page) + 1:
             done.set()
             return

@@ -56,10 +56,10 @@ class MemoryServer:
         self._ack_window_s = ack_window_s
         self.broadcast = MemoryBroadcasts()
         self.questions = MemoryRequestReply()
-        self.shelves = MemoryBuckets()
+        self.shelves = MemoryBuckets()  # the buckets of the coordination store
         self.listeners: list[SeatListener] = []
         """The clients that are told of new messages and of deleted mailboxes of seats."""
-        self._now = now or _loop_time
+        self._now = now or _loop_datetime
         self.logs = MemoryLogs(self._now)
         self.blobs = StoredBlobs()
         self._log = MemoryLog()
@@ -67,7 +67,7 @@ class MemoryServer:
         self._dead_letters: dict[str, DeadLetter] = {}
         self._down = False
         self.returns = 0
-        """How often it has come up again."""
+        """How often the server has come back after being `down`."""
 
     @property
     def down(self) -> bool:
@@ -83,7 +83,7 @@ class MemoryServer:
         self._down = down
         if down:
             self.questions.cut()
-        for box in self._all():
+        for box in self._all_mailboxes():
             box.served = not down
             box.serve()
         if not down:
@@ -94,7 +94,7 @@ class MemoryServer:
         redelivery queues, and the ids of messages that every group has settled."""
         self.down = True
         held: dict[str, set[int]] = {}
-        for box in self._all():
+        for box in self._all_mailboxes():
             box.restarted()
             held.setdefault(topics.namespace(box.mailbox.topic), set()).update(box.positions)
         self._log.restarted(held)
@@ -111,7 +111,7 @@ class MemoryServer:
         self._log.of(mailbox.topic)  # raises for an invalid namespace
         boxes = self._mailboxes.setdefault(mailbox.topic, {})
         if mailbox.group in boxes:
-            boxes[mailbox.group].looked_at()
+            boxes[mailbox.group].looked_at()  # JetStream drops ended fetches at such a request
             return False
         boxes[mailbox.group] = MemoryMailbox(mailbox, self._ack_window_s)
         return True
@@ -133,9 +133,9 @@ class MemoryServer:
     def matching(self, pattern: str) -> list[MemoryMailbox]:
         """Mailboxes whose topic matches, sorted by topic and group."""
         checked_pattern(pattern)
-        for box in self._all():
+        for box in self._all_mailboxes():
             box.looked_at()
-        found = [box for box in self._all() if matches(pattern, box.mailbox.topic)]
+        found = [box for box in self._all_mailboxes() if matches(pattern, box.mailbox.topic)]
         return sorted(found, key=lambda box: box.mailbox)
 
     def delete(self, mailbox: Mailbox) -> bool:
@@ -155,10 +155,10 @@ class MemoryServer:
             raise TooLarge(f"{len(body)} bytes on {topic}: the limit is {MAX_EVENT_BYTES}")
         if not self._mailboxes.get(topic) and mailbox_of(topic) is not None:
             raise no_mailbox(topic)
-        known = namespace.known(message_id, _loop_now())
+        known = namespace.known(message_id, _loop_seconds())
         if known is not None:
             return Receipt(known, duplicate=True)
-        position = namespace.append(topic, message_id, body, _loop_now())
+        position = namespace.append(topic, message_id, body, _loop_seconds())
         mail = MailboxMessage(position, message_id, body, self._now())
         for box in self._mailboxes.get(topic, {}).values():
             box.put(mail)
@@ -170,28 +170,28 @@ class MemoryServer:
     def recent(self, pattern: str, most: int) -> list[tuple[str, bytes]]:
         """The newest `most` retained messages of the pattern, oldest first."""
         namespace_of(pattern)
-        kept = self._log.of(_sample(pattern)).retained(_loop_now())
+        kept = self._log.of(_sample_topic(pattern)).retained(_loop_seconds())
         found = [(one.topic, one.body) for one in kept if matches(pattern, one.topic)]
         return found[-most:] if most > 0 else []
 
     def events(self) -> list[RetainedMessage]:
-        return self._log.of(_sample(topics.EVENTS)).retained(_loop_now())
+        return self._log.of(_sample_topic(topics.EVENTS)).retained(_loop_seconds())
 
     def erase_events(self, positions: set[int]) -> None:
-        self._log.of(_sample(topics.EVENTS)).erase(positions)
+        self._log.of(_sample_topic(topics.EVENTS)).erase(positions)
 
     def bury(self, delivery: Delivery, reason: str) -> None:
         """Store a dead letter, once however often it is called for the same message."""
         topic = topics.dead_letter(delivery.mailbox)
         message_id = f"{topics.digest(delivery.mailbox)}:{delivery.position}"
         namespace = self._log.of(topic)
-        if namespace.known(message_id, _loop_now()) is not None:
+        if namespace.known(message_id, _loop_seconds()) is not None:
             return
-        position = namespace.append(topic, message_id, delivery.body, _loop_now())
+        position = namespace.append(topic, message_id, delivery.body, _loop_seconds())
         self._dead_letters[str(position)] = DeadLetter(
             id=str(position),
             mailbox=delivery.mailbox,
-            reason=_line(reason),
+            reason=_one_line(reason),
             deliveries=delivery.count or 0,
             at=self._now(),
             message_id=delivery.message_id,
@@ -211,25 +211,25 @@ class MemoryServer:
     def drop_letter(self, id: str) -> bool:
         return self._dead_letters.pop(id, None) is not None
 
-    def _all(self) -> Iterator[MemoryMailbox]:
+    def _all_mailboxes(self) -> Iterator[MemoryMailbox]:
         for boxes in self._mailboxes.values():
             yield from boxes.values()
 
 
-def _line(reason: str) -> str:
+def _one_line(reason: str) -> str:
     """Shorten a reason, which may be a traceback, to one line that fits a header."""
     flat = _BREAKS.sub(" ", reason).strip().encode(errors="replace")
     return flat[:REASON_BYTES].decode(errors="ignore")
 
 
-def _sample(pattern: str) -> str:
+def _sample_topic(pattern: str) -> str:
     """A topic of the pattern's namespace."""
     return pattern.replace("*", "x").replace(">", "x")
 
 
-def _loop_now() -> float:
+def _loop_seconds() -> float:
     return asyncio.get_running_loop().time()
 
 
-def _loop_time() -> datetime:
-    return _EPOCH + timedelta(seconds=_loop_now())
+def _loop_datetime() -> datetime:
+    return _EPOCH + timedelta(seconds=_loop_seconds())

@@ -31,10 +31,10 @@ LONG_CALL_CHARS: Final = 100
 """Longer arguments of a tool call are printed below the table, shortened to `CALL_BYTES`."""
 CALL_BYTES: Final = 400
 
-_SETTLED: Final = (Column("target"), Column("changed", usual=("yes",)), Column("note"))
+_RESULT_COLUMNS: Final = (Column("target"), Column("changed", usual=("yes",)), Column("note"))
 
 
-def _with_subject(row: Row) -> Row:
+def _with_about_column(row: Row) -> Row:
     """Add the table's column `about`: one line on what the row asks for."""
     if action := action_of(row["tool"], row.get("arguments", "")):
         return {**row, "about": action}
@@ -63,7 +63,9 @@ def todo(person: str | None, data: Path, out: Output) -> None:
     an alarm, and `work show` prints an item. `report` names the command for each row.
     """
     rows = needs(data, person)
-    out.rows(map(encode, map(_with_subject, rows) if out.format == "table" else rows), _COLUMNS)
+    out.rows(
+        map(encode, map(_with_about_column, rows) if out.format == "table" else rows), _COLUMNS
+    )
     quotes = _quotes(data) if any(row["tool"] == MERGE for row in rows) else {}
     # Long details are printed below the table, whose cells would cut them.
     for row in rows if out.format == "table" else ():
@@ -114,14 +116,14 @@ def approve(ids: Sequence[str], data: Path, out: Output) -> int:
     about the work. With several ids, each gets a row, and the exit code is 4 if only some are
     approved."""
     if len(ids) == 1:
-        out.rows(map(encode, say_yes(ids[0], data)), _SETTLED)
+        out.rows(map(encode, say_yes(ids[0], data)), _RESULT_COLUMNS)
         return OK
-    tried = [_approved(id, data) for id in dict.fromkeys(ids)]
-    out.rows((encode(row) for rows in tried for row in rows), (Column("id"), *_SETTLED[1:]))
+    tried = [_try_approve(id, data) for id in dict.fromkeys(ids)]
+    out.rows((encode(row) for rows in tried for row in rows), (Column("id"), *_RESULT_COLUMNS[1:]))
     return of_acts(sum("error" not in rows[0] for rows in tried), len(tried))
 
 
-def _approved(id: str, data: Path) -> list[Row]:
+def _try_approve(id: str, data: Path) -> list[Row]:
     """Approve one of several ids. If that fails, return a row with an `error`.
 
     The error also goes to stderr in full, because the table has no room for it.
@@ -151,7 +153,7 @@ def refuse(id: str, reason: str | None, automerge: bool, data: Path, out: Output
     counts also before it has work, and for its parts."""
     if reason and not automerge and sys.stdin.isatty():
         automerge = _wants_to_keep(row_of(id, data), data)
-    out.rows(map(encode, say_no(id, reason or "", data, automerge=automerge)), _SETTLED)
+    out.rows(map(encode, say_no(id, reason or "", data, automerge=automerge)), _RESULT_COLUMNS)
 
 
 @click.command("automerge", epilog=examples("automerge ENG-7", "automerge ENG-7 --off"))
@@ -164,7 +166,7 @@ def automerge_item(key: str, off: bool, data: Path, out: Output) -> None:
     What you have written so far is instruction, and no longer makes the node ask. It covers the
     item's parts too, but lifts no hold on a part. The node still asks after a finding of its
     checks, or if another person comments, or if you comment again."""
-    out.rows(map(encode, set_automerge(key, data, off=off)), _SETTLED)
+    out.rows(map(encode, set_automerge(key, data, off=off)), _RESULT_COLUMNS)
 
 
 @click.command(epilog=examples('answer ENG-9 "Apache-2.0"', f"answer {EXAMPLE} yes"))
@@ -187,12 +189,12 @@ def answer(id: str, text: str, automerge: bool, data: Path, out: Output) -> None
     if not text.strip():
         raise click.UsageError("the answer is empty")
     row = row_of(id, data)
-    if not automerge and _is_words(row, text.strip()):
+    if not automerge and _ends_automerge(row, text.strip()):
         automerge = _wants_to_keep(row, data)
-    out.rows(map(encode, settle(row, text.strip(), data, automerge=automerge)), _SETTLED)
+    out.rows(map(encode, settle(row, text.strip(), data, automerge=automerge)), _RESULT_COLUMNS)
 
 
-def _is_words(row: Row, text: str) -> bool:
+def _ends_automerge(row: Row, text: str) -> bool:
     """Whether this answer ends `automerge`. A plain yes or no does that only to a question."""
     if row["kind"] in ("approval", "review"):
         return text.casefold() not in ("yes", "no")

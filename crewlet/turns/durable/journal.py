@@ -63,29 +63,31 @@ class Journal:
         self.message_id = work.messages[0].id
         self.tasks_by_event = {one.id: tasks_of(event_of(one)) for one in work.shown}
         self.failure: Fenced | StoreUnavailable | StepFailed | None = None
-        self._where = where
+        self._step_store = where
         self._turn_id = turn_id
         self._root = root_of_message(self.handle, work.messages[0])
         self._lease = work.partition.lease
         self._fence = work.partition.fence
         self._tasks = {one.id: one for tasks in self.tasks_by_event.values() for one in tasks}
-        self._taken: dict[str, TaskSteps | None] = {}  # by task id, read at the task's first step
+        self._steps_by_task: dict[str, TaskSteps | None] = {}  # read at a task's first step
         self._reading = asyncio.Lock()
         self._writing_event = asyncio.Lock()
         self._is_closed = False
 
     async def of(self, task: str) -> TaskSteps:
         """Return the rows of the task with this event id."""
-        if (steps := self._taken.get(task)) is not None:
+        if (steps := self._steps_by_task.get(task)) is not None:
             return steps
         async with self._reading:
             ref = self._tasks[task]
-            if task not in self._taken and not self._is_closed:
-                self._taken[task] = self._where.cache.take(self.handle, ref, self._fence)
-            steps = self._taken.get(task) or await self.retried(
-                lambda: read_steps(self._where.store, self.handle, ref, self._fence)
+            if task not in self._steps_by_task and not self._is_closed:
+                self._steps_by_task[task] = self._step_store.cache.take(
+                    self.handle, ref, self._fence
+                )
+            steps = self._steps_by_task.get(task) or await self.retried(
+                lambda: read_steps(self._step_store.store, self.handle, ref, self._fence)
             )
-            self._taken[task] = steps
+            self._steps_by_task[task] = steps
             return steps
 
     def row(self, steps: TaskSteps, name: str, **fields: Any) -> StepRow:
@@ -135,8 +137,8 @@ class Journal:
                 f"the step {name!r} is beyond the {MAX_STEPS:,} that a task may have: "
                 "split the work into several tasks"
             )
-        right = self._lease
-        if isinstance(right, SeatLease) and not right.may_settle(self.clock.monotonic()):
+        lease = self._lease
+        if isinstance(lease, SeatLease) and not lease.may_settle(self.clock.monotonic()):
             self.failure = self.failure or StoreUnavailable("this node has lost the seat's lease")
         if self.failure is not None:
             raise self.failure
@@ -144,9 +146,10 @@ class Journal:
     async def fix_since(self) -> None:
         """Give a second copy of a task the same idempotency keys, although no step has finished.
 
-        A task whose sender has chosen its id can arrive twice.
+        A task whose sender has chosen its id can arrive twice. Each task that has no row yet gets
+        one here, so that a second copy takes its `since` from that row.
         """
-        for task, steps in list(self._taken.items()):
+        for task, steps in list(self._steps_by_task.items()):
             if steps and is_named(task) and not steps.keys and self.failure is None:
                 with suppress(StoreUnavailable):  # too rare a need to fail the attempt for
                     await steps.mark_begun(self.clock.now(), self._fence)
@@ -171,6 +174,6 @@ class Journal:
         """End the attempt's use of the rows. If its task `waits`, they stay in memory."""
         if not self._is_closed:
             self._is_closed = True
-            for task, steps in self._taken.items():
+            for task, steps in self._steps_by_task.items():
                 kept = steps if waits and self.failure is None else None
-                self._where.cache.give_back(self.handle, task, self._fence, kept)
+                self._step_store.cache.give_back(self.handle, task, self._fence, kept)

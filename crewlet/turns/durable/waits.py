@@ -2,6 +2,9 @@
 
 A handler waits with `turn.wait`, `turn.sleep` or `turn.consult`. Each value is a row that any node
 may write, and whose first writer wins. So a signal and the time-out of its wait cannot both count.
+
+A consult has one value for each colleague, by handle. A signal or a sleep has one, under the key
+"". A time-out, or a colleague who cannot be asked, gives the value NONE.
 """
 
 import asyncio
@@ -83,8 +86,8 @@ async def values_of(
     if not is_signal:
         slept = journal.row(steps, name, kind="sleep", duration_s=request.seconds)
         return {"": (await journal.add(steps, key, slept, NONE)).value}
-    late = StoredStep(journal.row(steps, name, kind="timeout", since=steps.since), NONE)
-    first = await journal.retried(partial(add_signal, steps.store, key, late), name)
+    timed_out = StoredStep(journal.row(steps, name, kind="timeout", since=steps.since), NONE)
+    first = await journal.retried(partial(add_signal, steps.store, key, timed_out), name)
     return {"": steps.remember(key, first).value}
 
 
@@ -141,8 +144,8 @@ async def _answers(
         try:
             await colleagues.consult(keys[key], request.questions.get(keys[key], ""), name, key)
         except AskRefused:  # the seat has left the company since the check, or has no mailbox
-            silence = StoredStep(journal.row(steps, f"{name}: {keys[key]}", kind="answer"), NONE)
-            steps.remember(key, await add_row(steps.store, key, silence, None))
+            no_answer = StoredStep(journal.row(steps, f"{name}: {keys[key]}", kind="answer"), NONE)
+            steps.remember(key, await add_row(steps.store, key, no_answer, None))
 
     # A turn ends only after it has asked each question. So only its own retry must ask again.
     if colleagues is not None and start.message == journal.message_id:

@@ -59,18 +59,19 @@ class CompletionRecorder:
         after the completion. Returns the outboxes' remarks for the turn's event, or None if the
         result of the write stays unknown. Raises Fenced if another node owns the seat.
         """
-        own = [message.id for message in turn.messages]
+        message_ids = [message.id for message in turn.messages]
         triggers = triggers_of([event_of(message) for message in turn.messages])
         results = _results_by_caller(turn)
         # A caller with an inquiry has ended only once the inquiry has a result. If an earlier turn
         # has written that caller's own row, its result needs a second row.
         ended = [id for id in triggers if id not in results]
         ended += [id for id, result in results.items() if result is not None]
-        resumed = [resumed_key(id) for id in ended if id not in own and is_named(id)]
+        second_rows = [resumed_key(id) for id in ended if id not in message_ids and is_named(id)]
+        # If the message only ends a task's wait, write the task's row and none for the message.
         # One row is written several times as fast as two, and `SkipCompleted` finds the task's.
-        if resumed and woken_task(event_of(turn.messages[0])):
-            own = []
-        ids = list(dict.fromkeys((*own, *resumed, *map(message_key, shown))))
+        if second_rows and woken_task(event_of(turn.messages[0])):
+            message_ids = []
+        ids = list(dict.fromkeys((*message_ids, *second_rows, *map(message_key, shown))))
         return await self._write_with_retries(turn, lambda: self._record(turn, ids, fence))
 
     async def _write_with_retries[T](

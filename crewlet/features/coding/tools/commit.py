@@ -17,6 +17,8 @@ COMMIT_TIMEOUT_S: Final = 300.0
 
 # Prints a line `KIND NAME` for each thing that could spoil the commit, such as `conflict a.py`.
 # One script finds all kinds, because each start of the sandbox costs time. $1 is the base.
+# `nested` is a folder with its own .git, and `removed` one that a former submodule has left behind.
+# 160000 is git's file mode for a submodule.
 _OBSTACLES: Final = """
 git ls-files --unmerged | cut -f2 | sed 's/^/conflict /'
 for step in merge apply; do [ -d .git/rebase-$step ] && echo "rebase $step"; done
@@ -73,8 +75,10 @@ _TOOL_MISSING: Final = re.compile(
 
 def staging(kept: Sequence[Pointer]) -> str:
     """Return a script that stages all changes, and leaves the submodule pointers `kept` alone."""
-    back = (("git", "update-index", "--cacheinfo", "160000", one.commit, one.name) for one in kept)
-    return "".join(f"\n{step} || exit 1" for step in ("git add --all", *map(shlex.join, back)))
+    resets = (
+        ("git", "update-index", "--cacheinfo", "160000", one.commit, one.name) for one in kept
+    )
+    return "".join(f"\n{step} || exit 1" for step in ("git add --all", *map(shlex.join, resets)))
 
 
 async def commit_all(
@@ -125,10 +129,8 @@ async def commit_all(
         if not may_skip:
             raise Refusal(f"Not pushed. {lacks}\nInstall it, or ask for it in `workspace.setup`.")
         notes.append(lacks)
-        result, left_out = await _commit_skipping_hooks(shell, commit, message, commit_hooks) or (
-            result,
-            (),
-        )
+        retried = await _commit_skipping_hooks(shell, commit, message, commit_hooks)
+        result, left_out = retried or (result, ())
     if result.code == _NO_MESSAGE:
         raise Refusal("There are changes, so `message` is needed for their commit.")
     if result.code != 0:

@@ -1,7 +1,11 @@
-"""Turns what the tracker has of one item into acts, and judges its blockers. No I/O.
+"""Finds the changes and blockers of a tracker item that bear on the merge of a branch. No I/O.
 
-The item is one that the work descends from: its own, a goal above it, or one whose turn filed or
-changed it. An `AncestorItem` is the item with its `relation` to the work.
+The item is one that the branch's work descends from. Its `relation` to the work is `own`, `goal`
+(above the own item) or `origin` (a turn on it has filed, changed or asked for the work).
+
+Each change that matters becomes an `Act` with an `effect`. The default, `words`, is a possible
+objection. `no` refuses the work, `brake` is an agent's hold, and `stop` voids only an earlier
+approval. `courtesy`, `goal_yes` and `plan_yes` void none. A change with a `turn` is an agent's.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -34,7 +38,7 @@ _TEXTS: Final = {
     plans.PLAN: "({new} its plan)",
 }
 
-_QUIET_STEPS: Final = (plans.CHANGED, plans.EDITED, plans.CLEARED)
+_IGNORED_PLAN_STEPS: Final = (plans.CHANGED, plans.EDITED, plans.CLEARED)
 """The steps of a plan that say nothing beside the fields that have changed with them."""
 
 
@@ -64,7 +68,7 @@ def changes_on(ancestor: AncestorItem, company: Company) -> Iterator[Act]:
             yield act_of(act, act.new, company, "brake")
         elif act.field in fields.HARMLESS or (is_accepted and ancestor.relation != "own"):
             continue
-        elif act.field == plans.PLAN and act.new in (plans.ACCEPTED, *_QUIET_STEPS):
+        elif act.field == plans.PLAN and act.new in (plans.ACCEPTED, *_IGNORED_PLAN_STEPS):
             if act.new == plans.ACCEPTED:
                 yield act_of(act, "", company, "plan_yes")
         elif is_by_person(act, company):
@@ -196,7 +200,9 @@ def _described(act: eligibility.Act) -> str:
     return f"(changed its {act.field}: {', '.join(parts)})"
 
 
-def _blockings(ancestors: Sequence[AncestorItem]) -> Iterator[tuple[AncestorItem, Blocking]]:
+def _blockers_in_lineage(
+    ancestors: Sequence[AncestorItem],
+) -> Iterator[tuple[AncestorItem, Blocking]]:
     """Yield each blocker in the lineage, except one whose own work this is.
 
     A goal that blocks the work's very item counts, because that link can only mean "wait".
@@ -222,9 +228,11 @@ def _is_set_by_person(blocker: Blocking, company: Company) -> bool:
 
 def _assigned_agent(blocker: Blocking, company: Company) -> str:
     """Return the agent to which a person gave the blocker, or '' if they gave it to none."""
-    now, *given = blocker.assignees
-    is_agents = given and is_agent(company, given[0]) and not is_person(company, now)
-    return given[0] if is_agents else ""
+    current, *set_by_person = blocker.assignees
+    is_agents = (
+        set_by_person and is_agent(company, set_by_person[0]) and not is_person(company, current)
+    )
+    return set_by_person[0] if is_agents else ""
 
 
 def open_blockers(
@@ -234,7 +242,7 @@ def open_blockers(
 
     That act voids an earlier approval, whose giver could not know of the blocker.
     """
-    for ancestor, one in _blockings(ancestors):
+    for ancestor, one in _blockers_in_lineage(ancestors):
         if one.closing is None and one.unlinking is None and _is_set_by_person(one, company):
             is_own = ancestor.relation == "own"
             of = (
@@ -254,7 +262,7 @@ def lifted_blockers(
     `approved_at` is the time of the work's last approval. That approval accepts what agents did
     before it.
     """
-    for ancestor, blocker in _blockings(ancestors):
+    for ancestor, blocker in _blockers_in_lineage(ancestors):
         is_set_by_person = _is_set_by_person(blocker, company)
         if (act := _act_that_lifted(blocker)) is None or act.at <= approved_at:
             continue

@@ -47,11 +47,11 @@ async def read(
     """Read the pull request from the forge, then its items. With `exact`, no write is missed."""
     jobs = await forge.jobs(pull_request.head)
     own_reviews = await forge.all_reviews(pull_request.number)
-    listed = [*await forge.objections_on(pull_of(landing).replaced), *own_reviews]
-    people = await _people(host, forge, exact=exact and bool(listed))
-    verdicts = forge.verdicts_in(listed)  # each reviewer's latest approval or request for changes
+    raw_reviews = [*await forge.objections_on(pull_of(landing).replaced), *own_reviews]
+    people = await _people(host, forge, exact=exact and bool(raw_reviews))
+    verdicts = forge.verdicts_in(raw_reviews)  # each reviewer's last approval or change request
     reviews = await _reviews(people, verdicts)
-    past_approvals = await _past_approvals(people, landing, listed, verdicts)
+    past_approvals = await _past_approvals(people, landing, raw_reviews, verdicts)
     bots = await bot_reviews.read(forge, people, landing, own_reviews)
     if bots:
         await bot_reviews.limit_tools(LinkStore(host.store), linked_items)
@@ -62,10 +62,10 @@ async def read(
     red = [job for job in jobs if job.state == "red"]
     base_jobs = await forge.base_jobs(base) if red or not jobs else []
     awaits_ci = landing.state in _AWAITS_CI and not pull_request.is_draft
-    goes_back = awaits_ci and _has_failed_anew(jobs, base_jobs)
-    logs = [await _log(forge, job, pull_request.head) for job in red[:MAX_LOGS] if goes_back]
+    returns_to_agent = awaits_ci and _has_new_failure(jobs, base_jobs)
+    logs = [await _log(forge, job, pull_request.head) for job in red[:MAX_LOGS] if returns_to_agent]
     names = own_names(host.company(), landing.seat, await forge.me()) if reviews else ()
-    ahead = await ordering.store_clock_offset(forge.api.skew, linked_items, LinkStore(host.store))
+    offset = await ordering.store_clock_offset(forge.api.skew, linked_items, LinkStore(host.store))
     holds = HoldFinder(host, landing.seat, exact=exact)
     await holds.reads.read_items(landing)
     if await holds.lost_items(landing):
@@ -104,10 +104,10 @@ async def read(
     )
     approving = (one for one in verdicts if one.approves)
     approvals = [replace(one, person=people.author(one.by).name) for one in approving]
-    return ordering.with_reviews(snapshot, approvals, names, ahead)
+    return ordering.with_reviews(snapshot, approvals, names, offset)
 
 
-def _has_failed_anew(jobs: Sequence[Job], base_jobs: Sequence[Job]) -> bool:
+def _has_new_failure(jobs: Sequence[Job], base_jobs: Sequence[Job]) -> bool:
     """Whether CI has ended with a failed job that does not fail on the base."""
     red = {job.name for job in jobs if job.state == "red"}
     is_new = red - {job.name for job in base_jobs if job.state == "red"}
@@ -129,15 +129,15 @@ async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, .
     for one in reviews:
         if one.approves and await people.has_only_a_role(one.by):
             continue
-        standing = await people.access_of(one.by)
-        may_object = standing in MAY_ONLY_OBJECT or people.is_disabled(one.by)
-        if standing in ("writer", "agent") or (may_object and not one.approves):
+        access = await people.access_of(one.by)
+        may_object = access in MAY_ONLY_OBJECT or people.is_disabled(one.by)
+        if access in ("writer", "agent") or (may_object and not one.approves):
             text = end_of_log(one.text, MAX_LOG_CHARS)
-            is_writer = standing == "writer"
+            is_writer = access == "writer"
             review = replace(
                 one,
                 text=text,
-                is_by_agent=standing == "agent",
+                is_by_agent=access == "agent",
                 person=people.author(one.by).name,
                 may_approve_merge=one.approves
                 or (is_writer and not await people.has_only_a_role(one.by)),
@@ -148,23 +148,23 @@ async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, .
 
 
 async def _past_approvals(
-    people: People, landing: Landing, listed: Sequence[Payload], verdicts: Sequence[Review]
+    people: People, landing: Landing, raw_reviews: Sequence[Payload], verdicts: Sequence[Review]
 ) -> tuple[Review, ...]:
     """Return the approvals that were used before, or that have ended, as by a dismissal.
 
     GitHub does not say whether a dismissed review was an approval, so each counts as one here.
     """
     approving = {one.by for one in verdicts if one.approves}
-    pull_request = []
-    for one in listed:
+    past = []
+    for one in raw_reviews:
         review = review_of(one)
         has_ended = is_dismissed(one) or review.by not in approving
         may_be_approval = one.get("state") in ("APPROVED", "DISMISSED")
         if review.id in pull_of(landing).used_reviews or (
             may_be_approval and await _counts_no_more(people, review.by, has_ended=has_ended)
         ):
-            pull_request.append(review)
-    return tuple(pull_request)
+            past.append(review)
+    return tuple(past)
 
 
 async def _counts_no_more(people: People, login: str, *, has_ended: bool) -> bool:

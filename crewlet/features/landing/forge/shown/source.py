@@ -26,7 +26,7 @@ _LANGUAGE: Final = re.compile(r" ?[\w+#.-]{1,20}(?![\w-])|")
 _FRONT_MATTER: Final = re.compile(
     r"\A\s*+-{3,}+[ \t]*+\n(?=[\s#]*+[^\n:]*+:).*?\n[ \t]*+-{3,}+[ \t]*+(?=\n|\Z)", re.DOTALL
 )
-_NO_GITEA_BLOCK: Final = re.compile(r"(?is)\s*+</(?:pre|script|style|textarea)\b.*\[")
+_MARKDOWN_TO_GITEA: Final = re.compile(r"(?is)\s*+</(?:pre|script|style|textarea)\b.*\[")
 """An HTML block that Gitea may read as Markdown, and in which a link may then hide text."""
 
 _ATTRIBUTES: Final = re.compile(r"\{(?:[#.]|[\w -]++=).*")
@@ -57,7 +57,7 @@ class _Source:
     `_html` has an entry for each line of the source. It starts as the escaped line, and is replaced
     when its block is converted. A line break inside an HTML tag is kept as a carriage return, so
     that `_paragraph` inserts no list or quotation mark there. `_unparsed` is the text beyond
-    `doubts.MAX_CHARS`.
+    `ambiguities.MAX_CHARS`.
     """
 
     def __init__(self, text: str, may_be_gitea: bool) -> None:
@@ -68,8 +68,8 @@ class _Source:
         self._html = [f"{escape(line)}\n" for line in self._lines]
         self._tokens: list[Token] = []
         self._env: dict[str, Any] = {"references": {}}
-        self._cited: set[str] = set()
-        self._linked: set[str] = set()
+        self._cited_footnotes: set[str] = set()
+        self._used_link_labels: set[str] = set()
         parser().block.parse(start, parser(), self._env, self._tokens)
         for label in _LABEL.findall(text if self._unparsed else ""):
             self._env["references"].setdefault(normalizeReference(label), {"href": "", "title": ""})
@@ -119,7 +119,7 @@ class _Source:
                 raise _AmbiguousBlockError
             case "definition":
                 self._html[start:end] = [""] * (end - start)
-            case "html_block" if self._may_be_gitea and _NO_GITEA_BLOCK.match(token.content):
+            case "html_block" if self._may_be_gitea and _MARKDOWN_TO_GITEA.match(token.content):
                 raise _AmbiguousBlockError
             case "html_block":
                 self._put(start, end, token.content.removesuffix("\n"))
@@ -152,11 +152,11 @@ class _Source:
         pairs = zip(self._lines[start:end], token.content.split("\n"), strict=False)
         prefixes = (escape(line[: max(0, line.rfind(part))]) for line, part in pairs)
 
-        def marked(found: re.Match[str]) -> str:
+        def with_prefix(found: re.Match[str]) -> str:
             prefix = next(prefixes, "")
             return found[0] if found[0] == "\r" else found[0] + prefix
 
-        return re.sub(r"\A|[\r\n]", marked, self._inline(text))
+        return re.sub(r"\A|[\r\n]", with_prefix, self._inline(text))
 
     def _inline(self, text: str) -> str:
         if ambiguities.is_too_deep(text):
@@ -164,9 +164,9 @@ class _Source:
         spans = parser().inline.parse(text, parser(), self._env, [])
         if ambiguities.may_hide(text, spans, may_be_gitea=self._may_be_gitea):
             raise _AmbiguousBlockError
-        return "".join(self._spelled(spans))
+        return "".join(self._render_spans(spans))
 
-    def _spelled(self, spans: Sequence[Token]) -> Iterator[str]:
+    def _render_spans(self, spans: Sequence[Token]) -> Iterator[str]:
         """Yield the HTML for each inline token. A link keeps its Markdown form, as text."""
         endings = []
         for index, span in enumerate(spans):
@@ -189,7 +189,7 @@ class _Source:
                 case "text_special" if span.info == "escape":
                     yield escape(span.markup)
                 case "text":
-                    self._cited.update(_FOOTNOTE.findall(span.content))
+                    self._cited_footnotes.update(_FOOTNOTE.findall(span.content))
                     yield escape(span.content)
                 case _:
                     yield escape(span.content)
@@ -201,10 +201,10 @@ class _Source:
         many uses of one long address would make the result far longer than its source.
         """
         address, label = str(span.attrs[key]), span.meta.get("label")
-        if label in self._linked:
+        if label in self._used_link_labels:
             return ""
         if label:
-            self._linked.add(label)
+            self._used_link_labels.add(label)
         return "" if re.search(r"\s", address) else f"({escape(address)})"
 
     def _take_footnotes(self) -> list[str]:
@@ -219,4 +219,4 @@ class _Source:
                 self._html[slice(*token.map)] = [""] * len(lines)
                 footnotes[token.info.lower()] = "".join(lines)
         labels = dict.fromkeys(_FOOTNOTE.findall("".join(self._html)))
-        return [footnotes.pop(one.lower(), "") for one in labels if one in self._cited]
+        return [footnotes.pop(one.lower(), "") for one in labels if one in self._cited_footnotes]
