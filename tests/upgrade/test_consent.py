@@ -3,7 +3,7 @@
 import pytest
 
 from crewlet.features.approvals.wording import STILL_OPEN
-from crewlet.features.landing.checks.machine.sentences import DISCUSSED
+from crewlet.features.landing.checks.machine.sentences import MOVED
 from tests.features.landing.checks.shop import FINISH, PUSH, run, running, work
 from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.features.landing.forge.rig import HURRIED, on_github
@@ -65,7 +65,8 @@ def test_earlier_words_count_and_a_landing_learns_its_chat(old):
         upgrade(shop)
 
         shop.write("work.set", key=key, state="doing")
-        assert DISCUSSED in shop.wait(lambda: shop.waiting(key))[0]["check"]
+        why = shop.wait(lambda: shop.waiting(key))[0]["check"]
+        assert MOVED in why and "Before that, ada wrote too." in why
         shop.call("send", handle="dev", text="Finish it", conversation="prices")
         shop.wait(lambda: len(shop.call("events", type="agent_turn_completed")) == 5)
         assert not shop.has("dev", "b")
