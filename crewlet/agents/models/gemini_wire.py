@@ -40,10 +40,10 @@ def request(
     """Return the request's fields. Those that are None are not sent."""
     system = "\n".join(one["content"] for one in messages if one["role"] == "system")
     family, version = endpoint.family
-    is_old = family == "gemini" and version < (3, 0)
+    is_before_gemini_3 = family == "gemini" and version < (3, 0)
     contents: list[Json] = []
     last_role = ""
-    for role, parts in _roles_and_parts(messages, is_old):
+    for role, parts in _roles_and_parts(messages, is_before_gemini_3):
         if role == last_role:
             contents[-1]["parts"] += parts
         elif parts:
@@ -52,7 +52,7 @@ def request(
     config = {
         "temperature": endpoint.temperature,
         "maxOutputTokens": endpoint.max_completion_tokens,
-        "thinkingConfig": _thinking(endpoint, is_old),
+        "thinkingConfig": _thinking(endpoint, is_before_gemini_3),
     }
     declared = [_declaration(one["function"]) for one in tools]
     return {
@@ -70,12 +70,12 @@ def _declaration(function: Json) -> Json:
     return {name: function[key] for key, name in names.items() if key in function}
 
 
-def _thinking(endpoint: ModelEndpoint, is_old: bool) -> Json | None:
-    """Return the model's nearest setting for the effort. From Gemini 3 on, none turns it off."""
+def _thinking(endpoint: ModelEndpoint, is_before_gemini_3: bool) -> Json | None:
+    """Return the model's nearest setting for the effort. Gemini 3 and later always think."""
     effort, model = endpoint.reasoning_effort, endpoint.model.lower()
     if effort in ("", "auto"):
         return None
-    if is_old or (effort == "none" and endpoint.family[0] != "gemini"):
+    if is_before_gemini_3 or (effort == "none" and endpoint.family[0] != "gemini"):
         return {"thinkingBudget": _BUDGETS.get(effort, 24_576)}
     if effort in ("none", "minimal") and endpoint.family[0] == "gemini":
         effort = "minimal" if _HAS_MINIMAL.search(model) else "low"
@@ -84,26 +84,30 @@ def _thinking(endpoint: ModelEndpoint, is_old: bool) -> Json | None:
     return {"thinkingLevel": effort.upper()}
 
 
-def _roles_and_parts(messages: Sequence[Json], is_old: bool) -> Iterator[tuple[str, list[Json]]]:
+def _roles_and_parts(
+    messages: Sequence[Json], is_before_gemini_3: bool
+) -> Iterator[tuple[str, list[Json]]]:
     """Yield the role and the parts of each message, without the system text.
 
-    `is_old` means a model before Gemini 3. Its images follow a tool's result, and are not inside
-    it.
+    Before Gemini 3, a tool's images follow its result. From then on they are inside the result.
     """
-    called: dict[str, Json] = {}
+    # A result must repeat its call's name and id, so keep those of the last message's calls.
+    call_by_id: dict[str, Json] = {}
     for one in messages:
         if one["role"] == "tool":
-            result = called.get(one["tool_call_id"], {}) | {"response": {"output": one["content"]}}
+            result = call_by_id.get(one["tool_call_id"], {}) | {
+                "response": {"output": one["content"]}
+            }
             images = [_image(image["media_type"], image["data"]) for image in one.get(IMAGES, ())]
-            if images and not is_old:
+            if images and not is_before_gemini_3:
                 result = result | {"parts": images}
                 images = []
             yield "tool", [{"functionResponse": result}, *images]
         elif one["role"] != "system":
             calls = one.get("tool_calls") or ()
             parts = _parts(one, calls)
-            named = (without(part[_CALL], "args") for part in parts if _CALL in part)
-            called = dict(zip((call["id"] for call in calls), named, strict=True))
+            calls_without_args = (without(part[_CALL], "args") for part in parts if _CALL in part)
+            call_by_id = dict(zip((call["id"] for call in calls), calls_without_args, strict=True))
             yield one["role"], parts
 
 
@@ -163,13 +167,13 @@ class _ResponseAssembler:
             stop = deciding(self._candidate.get("finishReason"), candidate.get("finishReason"))
             self._candidate |= candidate | {"finishReason": stop}
             for part in candidate.get("content", {}).get("parts", ()):
-                self._pass_on(part)
+                self._tell_listener(part)
                 if self._parts and set(part) == set(self._parts[-1]) == {"text"}:
                     extend(self._parts[-1], "text", part["text"])
                 else:
                     self._parts.append(part)
 
-    def _pass_on(self, part: Json) -> None:
+    def _tell_listener(self, part: Json) -> None:
         if part.get("thought"):
             self._listener.thought()
         elif call := part.get(_CALL):  # it comes in one piece
@@ -202,7 +206,8 @@ def read_completion(body: Json, settings: Collection[str] = ()) -> Completion | 
     parts = candidate.get("content", {}).get("parts", [])
     parts = [part for part in parts if part != {"text": ""}]
     calls = [part[_CALL] for part in parts if _CALL in part]
-    kept = [
+    # The next request sends these parts back. `_parts` then restores the arguments from the calls.
+    original_parts = [
         part | {_CALL: without(part[_CALL], "args")} if _CALL in part else part for part in parts
     ]
     message = ModelMessage(
@@ -210,7 +215,7 @@ def read_completion(body: Json, settings: Collection[str] = ()) -> Completion | 
         tool_calls=tuple(
             ToolCall(Function(one["name"], one.get("args")), one.get("id")) for one in calls
         ),
-        reasoning_items=kept if any(set(part) != {"text"} for part in parts) else None,
+        reasoning_items=original_parts if any(set(part) != {"text"} for part in parts) else None,
     )
     return Completion((Choice(message, stop),), usage)
 

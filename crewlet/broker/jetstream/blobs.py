@@ -15,7 +15,10 @@ from crewlet.broker.logs import LogRefused, LogSpec, StateLogs
 log = structlog.get_logger(__name__)
 
 LEAF_PIECE_BYTES: Final = 128 * 2**10
-"""A leaf's link may be slow, and it also carries the renewals of the node's lease."""
+"""The size of the blobs into which a node splits data if it connects through a NATS leaf node.
+
+That link may be slow, and a large blob on it would delay the renewals of the node's lease.
+"""
 
 PUT_TIMEOUT_S: Final = 15.0
 
@@ -29,7 +32,7 @@ class JetStreamBlobs:
         self._api = api
         self._logs = logs
         self._requests = LogRequests(api.connection)
-        self._travelling = asyncio.Lock()
+        self._transfer_lock = asyncio.Lock()
 
     @property
     def piece_bytes(self) -> int:
@@ -51,14 +54,14 @@ class JetStreamBlobs:
 
     async def put(self, id: str, data: bytes) -> None:
         check_blob(id, len(data))
-        async with self._travelling:
+        async with self._transfer_lock:
             await self._logs.append(
                 STREAM, topics.blob(id), data, message_id=id, within_s=PUT_TIMEOUT_S
             )
 
     async def get(self, id: str) -> bytes | None:
         check_blob(id)
-        async with self._travelling:
+        async with self._transfer_lock:
             entry = await self._logs.last(STREAM, topics.blob(id))
         return None if entry is None else entry.body
 

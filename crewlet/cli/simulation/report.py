@@ -1,4 +1,8 @@
-"""Formats the results of `crewlet simulate` and handles its stop signals."""
+"""Formats the results of `crewlet simulate` and handles its stop signals.
+
+Each seed gives one simulated run, whose decisions are the faults that it injects. If a run breaks
+a promise (an invariant), its decisions are shrunk to the fewest that still break it.
+"""
 
 import os
 import signal
@@ -60,12 +64,12 @@ def stoppable() -> Iterator[Stop]:
 
 def row(summary: Summary, found: dict[int, Decisions], task: Task) -> dict[str, Any]:
     """Return the object that `-o json` prints. `found` has the shrunk decisions by seed."""
-    whole: dict[str, Any] = msgspec.to_builtins(summary)
-    for one in whole["violations"]:
+    result: dict[str, Any] = msgspec.to_builtins(summary)
+    for one in result["violations"]:
         if one["seed"] in found:
             one["decisions"] = [_named(decision) for decision in found[one["seed"]]]
     return {
-        **whole,
+        **result,
         "profile": task.profile,
         "minutes": round(task.faults_s / 60.0, 6),
         "commit": commit(),

@@ -1,10 +1,11 @@
 """Pure rules for a provider outage: when to probe next, and when a failure starts a new outage.
 
-Each failure doubles the wait. The wait between tries that use none of a message's deliveries
-(`free`) is capped at ten minutes. The wait between other tries is not: with that cap, they would
-use all 25 deliveries of a message in four hours.
+During an outage the seat is on hold: it runs no turn until its next try. Each failure doubles the
+wait. A message becomes a dead letter after 25 deliveries, and a try that uses none of them is
+`free`. The wait between free tries is capped at ten minutes. The wait between other tries is not:
+with that cap, they would use all 25 deliveries in four hours.
 
-A wrong set-up is an outage too, with its own hold.
+A wrong set-up and an exhausted budget are outages too. The name of the hold tells the three apart.
 """
 
 import hashlib
@@ -99,10 +100,10 @@ def failed(
     if previous is None or previous.hold != hold or _is_stale(previous, at):
         previous = Outage(since=at, reason=reason, at=at, wait_s=0.0, spent=0, hold=hold)
     spent = previous.spent + 1
-    spacing_s = _doubled_wait_s(spent)
+    backoff_s = _doubled_wait_s(spent)
     if free:
-        spacing_s = min(spacing_s, LONGEST_SETUP_S if hold == SETUP else LONGEST_FREE_S)
-    wait_s = _wait_s(spacing_s, retry_after_s, draw)
+        backoff_s = min(backoff_s, LONGEST_SETUP_S if hold == SETUP else LONGEST_FREE_S)
+    wait_s = _wait_s(backoff_s, retry_after_s, draw)
     return structs.replace(previous, reason=reason, at=at, wait_s=wait_s, spent=spent, probes=0)
 
 
@@ -111,8 +112,8 @@ def probed(
 ) -> Outage:
     """Extend the outage after a failed free probe."""
     probes = previous.probes + 1
-    spacing_s = min(LONGEST_FREE_S, _doubled_wait_s(previous.spent + probes))
-    wait_s = _wait_s(spacing_s, retry_after_s, draw)
+    backoff_s = min(LONGEST_FREE_S, _doubled_wait_s(previous.spent + probes))
+    wait_s = _wait_s(backoff_s, retry_after_s, draw)
     return structs.replace(previous, reason=reason, at=at, wait_s=wait_s, probes=probes)
 
 
@@ -131,7 +132,7 @@ def _doubled_wait_s(nth: int) -> float:
     return float(FIRST_WAIT_S * 2.0 ** min(nth - 1, MAX_DOUBLINGS))
 
 
-def _wait_s(spacing_s: float, retry_after_s: float, draw: float) -> float:
+def _wait_s(backoff_s: float, retry_after_s: float, draw: float) -> float:
     """The longer of the backoff and `retry_after_s`, plus jitter."""
-    asked_s = min(LONGEST_ASKED_S, max(0.0, retry_after_s))
-    return max(spacing_s, asked_s) * (1.0 + JITTER * draw)
+    capped_retry_after_s = min(LONGEST_ASKED_S, max(0.0, retry_after_s))
+    return max(backoff_s, capped_retry_after_s) * (1.0 + JITTER * draw)

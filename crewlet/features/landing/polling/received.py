@@ -45,6 +45,7 @@ MAX_WEBHOOKS: Final = 2000
 """The most recorded webhooks that are read from each source."""
 
 RECORDED_S: Final = KEEP_DAYS * 86_400.0
+"""How long the record of a webhook is kept."""
 
 
 class Fingerprint(NamedTuple):
@@ -83,16 +84,18 @@ class ReceivedWebhooks:
         at = change.at - skew_s
         now = self._host.clock.now().timestamp()
         if at < now - RECORDED_S and change.at <= since + OVERLAP_S:
-            return True  # the node still ran then, and the record of that webhook has expired
+            # The change is too old to be looked up. It is from about the time of the last poll, so
+            # the node was running then and is taken to have received its webhook.
+            return True
         if not self._covered[0] <= at <= self._covered[1]:
             await asyncio.sleep(
                 min(WAIT_FOR_WEBHOOK_S, max(MIN_WAIT_S, at + WAIT_FOR_WEBHOOK_S - now))
             )
             await self._read(at)
         kind = f"{change.event}.{change.payload['action']}"
-        for bare in self._without_body:
-            if bare[0] == kind and abs(bare[1] - at) <= EARLY_S:
-                self._without_body.remove(bare)
+        for webhook_kind, webhook_at in self._without_body:
+            if webhook_kind == kind and abs(webhook_at - at) <= EARLY_S:
+                self._without_body.remove((webhook_kind, webhook_at))
                 return True
         fingerprint = _fingerprint(change.event, change.payload)
         times = self._times.get(fingerprint, ())

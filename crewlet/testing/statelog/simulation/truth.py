@@ -1,4 +1,4 @@
-"""What the log means: the rows after each record that the broker ever stored.
+"""The simulation's reference for a state log: the correct rows after each record ever stored.
 
 A restore forks the log's history, so the versions form a tree. `head` is the log's current end.
 """
@@ -72,6 +72,7 @@ class Truth:
             return
         record = decoded(entry.body)
         before = self.head
+        # A re-anchor continues from the version that `anchor` has chosen, and not from `head`.
         if record.by == self._anchor[0]:
             before = self._anchor[1]
             self._add(entry, Version(before.copy.reanchored(entry), before))
@@ -80,14 +81,17 @@ class Truth:
         outcome = after.copy.apply_next(entry, REGISTERS.version)
         if outcome.verdict == "foreign":
             return
-        known = outcome.entry.verdict if outcome.entry and outcome.verdict == "apply" else ""
-        verdict = known or outcome.verdict
+        # The ledger of operations has a finer verdict for a record that was let through.
+        ledger_verdict = (
+            outcome.entry.verdict if outcome.entry and outcome.verdict == "apply" else ""
+        )
+        verdict = ledger_verdict or outcome.verdict
         self._world.note(f"record.{verdict}", node, outcome.offset, record.op[-6:], record.kind)
         if len(after.copy.ledger) < len(before.copy.ledger):
             self._world.note("ledger.expired")
         self._add(entry, after)
         self.last_record = entry
-        if known == "applied":
+        if ledger_verdict == "applied":
             self._check_effect(record, before, after)
             after.op = record.op
             self.effects.setdefault(record.op, []).append(after)

@@ -2,6 +2,8 @@
 
 The note is kept in the conversation's log. So a turn that continues after a crash knows what it has
 called finished, and how often the check has sent it back. No I/O.
+
+An agent makes a claim when it calls its work finished, for example by moving its item to `done`.
 """
 
 from datetime import datetime
@@ -123,7 +125,7 @@ class CheckNote(Struct, kw_only=True, omit_defaults=True):
     """An answer has followed the last claim, so that claim is for no later commit."""
     reminded: bool = False
     loss: str = ""
-    """The loss of edits for which the turn's claims have been ended."""
+    """The last message about lost edits. Each loss voids the turn's claims only once."""
     why_needs_person: str = field(default="", name="needs_person")
     has_landing: bool = field(default=False, name="has_row")
 

@@ -1,7 +1,11 @@
-"""Migration: converts the landings of releases up to 0.11.0, and keeps each hold.
+"""Migration: converts the landings (stored states of agents' branches) of releases up to 0.11.0.
 
-Those releases stored conclusions from people's acts in the landing, and a chat's messages too.
-Releases up to 0.9.1 also gave the landing of a chat's work 90 days, even if it had a hold.
+Work that a person has held back from its merge must stay held. The old releases stored only
+conclusions from people's acts, such as approvals and refusals; now the acts themselves are stored.
+They also kept a chat's messages in the landing, and these move to the chat's own `ActLog`.
+
+Releases up to 0.9.1 let the landing of a chat's work expire after 90 days, even if the work was
+held. So a branch's landing is written to the bucket that `table_of` chooses today.
 """
 
 from contextlib import suppress
@@ -79,14 +83,16 @@ async def _move_messages(upgrade: Upgrade, landing: Landing, said: list[dict[str
         for one in said
     ]
 
-    def added(stored: ActLog) -> ActLog:
+    def with_new_acts(stored: ActLog) -> ActLog:
         known = {(one.at, one.by) for one in stored.acts if one.is_objection}
         new = (one for one in acts if (one.at, one.by) not in known)
         return replace(stored.adding(*new), at=max(stored.at, landing.changed_at))
 
     key = conversation_key(landing.seat, landing.chat)
-    with suppress(UnreadableRow):  # such a row holds the work by itself
-        await IN_CONVERSATIONS.change(upgrade.store, key, added, ActLog(began=landing.changed_at))
+    with suppress(UnreadableRow):  # an unreadable row blocks the merge anyway
+        await IN_CONVERSATIONS.change(
+            upgrade.store, key, with_new_acts, ActLog(began=landing.changed_at)
+        )
 
 
 CONVERT_LANDINGS: Final = Step("acts of landings", _convert_all)

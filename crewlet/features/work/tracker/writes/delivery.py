@@ -73,9 +73,10 @@ def amended(
         )
         own, *unblocked = changes
         changes = [record.about_item(own), *record.with_parent(unblocked)]
-    _, step = fields.get(PLAN, ("", ""))
-    kept = tuple(within_plans(changes, tables, row.by, step))
-    return replace(delivery, changes=kept, is_of_plan=bool(step))
+    # The step that the record takes in the item's plan, such as asking for one or accepting it.
+    _, plan_step = fields.get(PLAN, ("", ""))
+    kept = tuple(within_plans(changes, tables, row.by, plan_step))
+    return replace(delivery, changes=kept, is_of_plan=bool(plan_step))
 
 
 @dataclass(frozen=True)
@@ -97,11 +98,12 @@ class _Record:
     def about_item(self, change: Change) -> Change:
         """Adjust the wake about the changed item itself.
 
-        Some followers are taken off it, and for a free item the seat that should take it is added.
+        Some followers are taken off it. If the item has no assignee, the seat that should take it
+        is added.
         """
-        quiet = self._delegators(change) | self._unfollowed()
+        not_to_wake = self._delegators(change) | self._unfollowed()
         recipients = {
-            one: why for one, why in change.to.items() if why != FOLLOWED or one not in quiet
+            one: why for one, why in change.to.items() if why != FOLLOWED or one not in not_to_wake
         }
         change = replace(change, to=recipients)
         if "created" in self.fields or "assignee" in self.fields:
@@ -129,13 +131,16 @@ class _Record:
     def _delegators(self, change: Change) -> set[str]:
         """Return the agents that follow a part only because they filed it or have its parent.
 
-        These seats should not be woken by each of its steps.
+        These agents have handed the part, a sub-item of its `parent`, to another seat, so
+        they should not be woken by each change of it.
         """
         if not self.item.parent:
             return set()
         delegators = {self.item.opened_by, by_id(self.tables, self.item.parent).assignee}
         workers = {change.metadata["assignee"], *self.fields.get("assignee", ())}
-        return set(filter(self._is_model, delegators - workers - self._named_followers()))
+        return set(
+            filter(self._is_agent_or_program, delegators - workers - self._named_followers())
+        )
 
     def _unfollowed(self) -> set[str]:
         """Return the seats that the record takes off the followers, also a former assignee."""
@@ -164,7 +169,7 @@ class _Record:
         if not self.item.parent or old not in OPEN_STATES or new in OPEN_STATES:
             return unblocked
         parent = by_id(self.tables, self.item.parent)
-        if not parent.open or not self._is_model(parent.assignee):
+        if not parent.open or not self._is_agent_or_program(parent.assignee):
             return unblocked
         changes = {one.conversation: one for one in unblocked}
         conversation = f"{NAME}:{parent.key}"
@@ -192,7 +197,7 @@ class _Record:
             metadata=metadata,
         )
 
-    def _is_model(self, handle: str) -> bool:
+    def _is_agent_or_program(self, handle: str) -> bool:
         return is_agent_or_program(self.company, handle, self.has_model(handle))
 
 
@@ -203,9 +208,9 @@ def _add_default_assignee(
 
     It is added even if followers are woken, because a follower does not take the item.
     """
-    is_free = not change.metadata["assignee"] and change.metadata["state"] in OPEN_STATES
-    # A seat that is woken for a stronger reason than following, such as a mention, sees to it.
-    if not is_free or set(change.to.values()) - {FOLLOWED}:
+    is_unassigned = not change.metadata["assignee"] and change.metadata["state"] in OPEN_STATES
+    # A seat woken for a stronger reason than following, such as a mention, handles the item.
+    if not is_unassigned or set(change.to.values()) - {FOLLOWED}:
         return change
     if any(route.covers(NAME, change.event_type) and not route.where for route in company.routes):
         return change  # the company file says who sorts new work
