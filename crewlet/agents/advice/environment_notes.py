@@ -20,15 +20,15 @@ from crewlet.company import Company, env_file
 
 SCRIPT_BYTES: Final = 256 * 1024
 
-_OF_GH: Final = frozenset({"GH_TOKEN", "GITHUB_TOKEN"})
+_GH_TOKEN_VARIABLES: Final = frozenset({"GH_TOKEN", "GITHUB_TOKEN"})
 
 
 def notes(company: Company, folder: Path) -> list[str]:
-    found = [*_of_programs(company), *_of_commands(company, folder), *of_packages(company)]
+    found = [*_program_notes(company), *_command_notes(company, folder), *of_packages(company)]
     return list(dict.fromkeys(found))
 
 
-def _of_programs(company: Company) -> Iterator[str]:
+def _program_notes(company: Company) -> Iterator[str]:
     """Yield a note if a program works on a GitHub repository but gets no token for `gh`."""
     for seat in company.agents():
         handler = company.handler_of(seat)
@@ -38,7 +38,7 @@ def _of_programs(company: Company) -> Iterator[str]:
             at_github
             and handler
             and handler.program
-            and _OF_GH.isdisjoint(handler.program.pass_env)
+            and _GH_TOKEN_VARIABLES.isdisjoint(handler.program.pass_env)
         ):
             yield "a program does not get `workspace.token`; for `gh`, add GH_TOKEN to `pass_env`"
 
@@ -56,7 +56,7 @@ def of_packages(company: Company) -> Iterator[str]:
         )
 
 
-def _of_commands(company: Company, folder: Path) -> Iterator[str]:
+def _command_notes(company: Company, folder: Path) -> Iterator[str]:
     """Yield a note for each secret that a command probably needs, but is not passed."""
     node_variables = env_file.inherited()
     passed = child_environment(
@@ -68,7 +68,7 @@ def _of_commands(company: Company, folder: Path) -> Iterator[str]:
         named = _words_in(command, folder)
         for name in sorted(node_variables.keys() - passed.keys()):
             # A vendor's library reads its key without the script naming it.
-            if name in named or name in _OF_GH or name.endswith("_API_KEY"):
+            if name in named or name in _GH_TOKEN_VARIABLES or name.endswith("_API_KEY"):
                 yield (
                     f"the command {command[0]} does not get {name}, because the node uses that "
                     "secret; give the node another key, in another variable"

@@ -86,7 +86,7 @@ leafnodes {{
 }}
 """
 
-AGAIN: Final = "250ms"
+LEAF_RECONNECT_DELAY: Final = "250ms"
 """How soon a leaf reconnects to another member."""
 
 _ROUTE_TLS: Final = f"""\
@@ -195,7 +195,7 @@ def _remote(leaf: LeafLink) -> str:
     scheme = "tls" if leaf.settings.ca else "nats-leaf"
     urls = (f'"{scheme}://{LEAF}:{leaf.secret}@{url}"' for url in leaf.settings.urls)
     return _NAME.format(server=leaf.server) + _REMOTE.format(
-        again=AGAIN,
+        again=LEAF_RECONNECT_DELAY,
         urls=", ".join(urls),
         tls=_LEAF_REMOTE_TLS if leaf.settings.ca else "",
     )

@@ -7,6 +7,9 @@ A step with `undo=` that was interrupted, by a crash, a timeout or its `TaskGrou
 effect. It runs again with the same key, which gives its value, and is then undone too. That call
 comes after the handler's, whose own timeout or group would interrupt it again. If it raises,
 the first call's effect is still unknown, so the turn fails as it does for an undo that raises.
+
+A step with `undo=` stores up to three rows that matter here: `KEY.begun-0` before its first call,
+`KEY` with its value, and `KEY.undone` after its undo.
 """
 
 import asyncio
@@ -30,9 +33,9 @@ from crewlet.turns.pending import PendingTurn
 
 def to_undo(steps: TaskSteps) -> list[str]:
     """Return the keys of the steps with `undo=` that may have had an effect and are not undone."""
-    keys = (key.removesuffix(".begun-0") for key in steps.keys if key.endswith(".begun-0"))
-    done = (key for key in keys if key in steps.keys or is_interrupted(steps, key))
-    return sorted(key for key in done if f"{key}.undone" not in steps.keys)
+    begun = (key.removesuffix(".begun-0") for key in steps.keys if key.endswith(".begun-0"))
+    effective = (key for key in begun if key in steps.keys or is_interrupted(steps, key))
+    return sorted(key for key in effective if f"{key}.undone" not in steps.keys)
 
 
 async def events_to_replay(steps: TaskSteps) -> list[str]:
@@ -87,7 +90,8 @@ async def undo_all(
 ) -> Outcome | None:
     """Call the undo of each step, the latest first. Return None, or why the turn must be retried.
 
-    The other steps wait for an interrupted one, unless this attempt `is_last`.
+    Interrupted steps run again first. If one fails, nothing is undone, unless the attempt
+    `is_last`: then the other steps are still undone.
     Raises TurnStopped, and the failures of the attempt's journal.
     """
     journal = attempt.journal
@@ -100,12 +104,12 @@ async def undo_all(
     deadline = asyncio.get_running_loop().time() + within_s
     # A repeat that hangs in the last attempt must leave time to undo the other steps.
     repeats_end = deadline - within_s / 2 if is_last else deadline
-    unknown = None
+    first_failure = None
     for key in sorted(names.keys() - steps.keys):
         failure = await _run_again(attempt, steps, names[key], found[key], repeats_end)
         if failure and not is_last:
             return failure
-        unknown = unknown or failure
+        first_failure = first_failure or failure
     finished = {
         key: await journal.read(steps, key, names[key]) for key in names.keys() & steps.keys
     }
@@ -123,7 +127,7 @@ async def undo_all(
         except (Exception, SystemExit) as error:
             failure = nak(f"the undo of the step {name!r} failed: {raised(error).reason}")
             return blocked_by(error) or failure
-    return unknown
+    return first_failure
 
 
 async def _run_again(

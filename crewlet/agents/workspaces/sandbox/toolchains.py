@@ -39,26 +39,26 @@ _ROOTS: Final = {
 }
 """The variable that names a folder of installed tools, and its default below the home."""
 
-_CHOICES: Final = ("RUSTUP_TOOLCHAIN", "PYENV_VERSION", "RBENV_VERSION", "NODENV_VERSION")
+_VERSION_VARIABLES: Final = ("RUSTUP_TOOLCHAIN", "PYENV_VERSION", "RBENV_VERSION", "NODENV_VERSION")
 """The variables that choose a version manager's version."""
 
-VARIABLES: Final = (*_ROOTS, *_CHOICES, *mirrors.VARIABLES, *mirrors.FILE_VARIABLES)
+VARIABLES: Final = (*_ROOTS, *_VERSION_VARIABLES, *mirrors.VARIABLES, *mirrors.FILE_VARIABLES)
 """The node's variables that choose its tools. `crewlet service` passes them on."""
 
-_SIGNS: Final = ("conda-meta", "include/node", "lib/jvm.cfg", "pkg/tool", "bin/m2.conf")
+_SDK_MARKERS: Final = ("conda-meta", "include/node", "lib/jvm.cfg", "pkg/tool", "bin/m2.conf")
 """A folder with one of these is an installation: of conda, Node, Java, Go or Maven."""
 
-_UV_PYTHONS: Final = frozenset((OPEN, "github.com", "releases.astral.sh", "*.astral.sh"))
+_UV_PYTHON_HOSTS: Final = frozenset((OPEN, "github.com", "releases.astral.sh", "*.astral.sh"))
 """The entries of `network` with which uv can download a Python."""
 
 _CELLAR: Final = "Cellar"
-_OF_HOMEBREW: Final = (
+_HOMEBREW_FOLDERS: Final = (
     *(_CELLAR, "opt", "bin", "lib", "include", "share"),
     *("etc/ca-certificates", "etc/openssl@3"),
 )
-"""Its programs find their loader and libraries through `lib` and `opt`."""
+"""The folders of Homebrew to show. Its programs find their libraries through `lib` and `opt`."""
 
-_USERS_OWN: Final = (".", "conda-meta", "envs", "var")
+_PRIVATE_PREFIXES: Final = (".", "conda-meta", "envs", "var")
 """Parts of an installation that begin like this may have the user's data, and stay hidden."""
 
 _ALWAYS_SHOWN: Final = ("/usr/", "/bin/", "/sbin/", "/opt/", "/nix/")
@@ -72,9 +72,9 @@ def tool_variables(spec: WorkspaceSpec, home: Path, cache: Path | None) -> dict[
     if spec.wrapper:  # an image has its own tools
         return variables
     variables |= {name: str(path) for name, path in _roots().items()}
-    variables |= {name: os.environ[name] for name in _CHOICES if name in os.environ}
+    variables |= {name: os.environ[name] for name in _VERSION_VARIABLES if name in os.environ}
     variables["PATH"] = search_path()
-    if not _UV_PYTHONS.intersection(spec.hosts):
+    if not _UV_PYTHON_HOSTS.intersection(spec.hosts):
         variables["UV_PYTHON_DOWNLOADS"] = "manual"  # uv then names the version to install
     if options := " ".join(_java_options(spec, home, cache)):
         variables["JAVA_TOOL_OPTIONS"] = options
@@ -146,7 +146,8 @@ def _needed_by(folder: Path, changed_ns: int) -> list[Path]:
     with os.scandir(folder) as entries:  # the listing tells the links, without a call for each file
         links = [Path(entry) for entry in entries if entry.is_symlink()]
     for link in links:
-        if link.readlink().parts[:2] == ("..", _CELLAR):  # there may be thousands
+        # Homebrew may have thousands of links, and its Cellar is shown as a whole anyway.
+        if link.readlink().parts[:2] == ("..", _CELLAR):
             continue
         program = Path(os.path.realpath(link))
         if program.parent != real and shutil.which(program):
@@ -164,7 +165,7 @@ def _installation_of(folder: Path) -> Iterator[Path]:
     """
     prefix = next((one.parent for one in folder.parents if one.name == _CELLAR), folder.parent)
     if (prefix / _CELLAR).is_dir():
-        yield from (prefix / name for name in _OF_HOMEBREW)
+        yield from (prefix / name for name in _HOMEBREW_FOLDERS)
         return
     is_shared = prefix in (_home(), _home() / ".local") or (prefix / ".git").exists()
     if folder.name != "bin" or is_shared:
@@ -172,8 +173,8 @@ def _installation_of(folder: Path) -> Iterator[Path]:
     if (prefix / "pyvenv.cfg").exists():  # it may have been made in a folder with other files
         yield from (prefix / name for name in ("pyvenv.cfg", "bin", "lib", "lib64", "bin/python"))
         yield (folder / "python").resolve().parent.parent / "lib"
-    elif any((prefix / sign).exists() for sign in _SIGNS):
-        yield from (one for one in prefix.iterdir() if not one.name.startswith(_USERS_OWN))
+    elif any((prefix / marker).exists() for marker in _SDK_MARKERS):
+        yield from (one for one in prefix.iterdir() if not one.name.startswith(_PRIVATE_PREFIXES))
     else:
         yield from (prefix / name for name in ("lib", "lib64", "libexec", "include"))
         for data in prefix.glob("share/*"):  # only a program's own, such as `cmake-3.31`

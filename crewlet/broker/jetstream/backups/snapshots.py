@@ -33,17 +33,17 @@ SILENCE_S: Final = 30.0
 TRIES: Final = 3
 CHUNK_BYTES: Final = 128 * 1024
 WINDOW_BYTES: Final = 2**20
-"""What may be on its way at a time. A lease's renewal waits behind it."""
+"""The most bytes of a snapshot in flight. More would delay the renewal of a lease."""
 LATE_BATCH: Final = 1000
 LATE_BYTES: Final = 16 * 2**20
 LATE_BATCHES: Final = 1000
 
-_FIRST: Final = (names.ATTEMPTS, OWNERSHIP, names.NOTIFICATIONS, names.AGENT)
-"""A record that work is done is copied before what the work has produced, so that a restore may
-repeat a step of these seconds but skips none. The deletion of mail is such a record too.
+_COPIED_FIRST: Final = (names.ATTEMPTS, OWNERSHIP, names.NOTIFICATIONS, names.AGENT)
+"""These streams record that work is done, by a row or by deleting its message. They are copied
+before the work's results, so a restore may repeat work done during the backup, but skips none.
 The streams of the tables with `backup="first"` come before these."""
 
-_CONDITIONS: Final = ("Nats-Expected-", "Nats-Batch-")
+_CONDITION_HEADERS: Final = ("Nats-Expected-", "Nats-Batch-")
 """Headers that only applied to the original write. They are not copied."""
 
 
@@ -66,11 +66,11 @@ def _subjects(tables: Sequence[StoreTable[Any]], stream: str, backup: str) -> tu
 def _copy_order(stream: str) -> tuple[int, int, str]:
     """Return the sort key that gives the order in which streams are copied.
 
-    `_FIRST` comes first, then the state logs, then the rest. So a blob that a log refers to, and
+    The order is `_COPIED_FIRST`, the state logs, the rest. So a blob that a log refers to, and
     the record of how far the log was trimmed, are at least as new as the log's copy.
     """
-    if stream in _FIRST:
-        return 0, _FIRST.index(stream), stream
+    if stream in _COPIED_FIRST:
+        return 0, _COPIED_FIRST.index(stream), stream
     return 1, not stream.endswith("_LOG"), stream
 
 
@@ -116,7 +116,8 @@ async def snapshot(
             else:
                 yield await _sealed(folder, stream, messages, datetime.now(UTC))
         if leases is not None:
-            # Rows of later streams name revisions of leases, and a new lease must be above them.
+            # Streams that were copied later may name newer revisions of leases. The last revision
+            # is stored, so that a lease taken after a restore gets a higher one.
             last = (await api.call(f"STREAM.INFO.{OWNERSHIP}"))["state"]["last_seq"]
             await _write(file_of(folder, OWNERSHIP), [Reached(last)])
             yield await _sealed(folder, OWNERSHIP, *leases)
@@ -248,7 +249,7 @@ def _late_frame(message: NatsMessage, number: int) -> Late:
     receipt = receipts.read(message.reply)
     if receipt is None or receipt.turn != number:
         raise Unavailable("a message was lost on its way into the backup")
-    headers = {k: v for k, v in message.headers.items() if not k.startswith(_CONDITIONS)}
+    headers = {k: v for k, v in message.headers.items() if not k.startswith(_CONDITION_HEADERS)}
     if names.is_lease(message.subject):
         headers.setdefault(names.WRITTEN_AT, receipts.stored_at(message.reply).isoformat())
     return Late(receipt.sequence, message.subject, headers, message.data)

@@ -1,7 +1,7 @@
 """Shows a model the files that people have attached to an item, and deletes them with it.
 
-An attachment is an artifact of one file with the note `attachment`, which a text links. It is part
-of its item, so a seat that may read the item needs no tool for artifacts.
+An attachment is an artifact of one file with the note `attachment`. A text of the item links to
+it. A seat that may read the item can see the attachment, even without the tools for artifacts.
 """
 
 from collections.abc import Sequence
@@ -58,7 +58,7 @@ async def shown(access: LogAccess, ids: Sequence[str], offset: int = 0) -> dict[
     """Return `attachments`, each with its text or the reason why it has none, and `images`."""
     rows: list[dict[str, Any]] = []
     images: list[Image] = []
-    room = MAX_PICTURE_BYTES
+    bytes_left = MAX_PICTURE_BYTES
     for id in ids[:MAX_IMAGES]:
         row: dict[str, Any] = {"id": id}
         rows.append(row)
@@ -67,8 +67,8 @@ async def shown(access: LogAccess, ids: Sequence[str], offset: int = 0) -> dict[
             if fields := _text_fields(data, offset):
                 row |= fields
             else:
-                images.append(_picture(data, room))
-                room -= len(data)
+                images.append(_picture(data, bytes_left))
+                bytes_left -= len(data)
                 row["image"] = len(images)
         except (Rejected, ValueError) as error:
             row["not_shown"] = str(error)
@@ -98,11 +98,11 @@ def _text_fields(data: bytes, offset: int) -> dict[str, Any]:
     return {**notice, "text": text[offset:end], **more}
 
 
-def _picture(data: bytes, room: int) -> Image:
-    """Return the data as an image, if it fits into `room` bytes. Raises ValueError with why not."""
+def _picture(data: bytes, bytes_left: int) -> Image:
+    """Return the data as an image, or raise ValueError with the reason why it is not shown."""
     if len(data) > MAX_PICTURE_BYTES:
         raise ValueError(f"it is no text and has over {MAX_PICTURE_BYTES // MIB} MiB")
-    if len(data) > room:
+    if len(data) > bytes_left:
         raise ValueError(ASK_SEPARATELY)
     try:
         return image_of(data)

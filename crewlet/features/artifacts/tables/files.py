@@ -1,4 +1,4 @@
-"""The verbs that import a file into a store and export one, for callers without the command."""
+"""The verbs that import a file into a store and export one, for callers without the CLI."""
 
 import asyncio
 import dataclasses
@@ -68,9 +68,9 @@ async def _all_rows(
     access: LogAccess, store: str, where: str = "", order: str = ""
 ) -> Answer[DataRows]:
     # Each row repeats the names of its columns, so the answer is larger than the store.
-    room = 100 * MAX_STORE_BYTES
+    max_bytes = 100 * MAX_STORE_BYTES
     conditions = separated(where.splitlines())
-    select = Select(store=store, where=conditions, order=order, limit=MAX_ROWS, max_bytes=room)
+    select = Select(store=store, where=conditions, order=order, limit=MAX_ROWS, max_bytes=max_bytes)
     return await access.read(questions.SELECT, select)
 
 
@@ -102,12 +102,16 @@ async def _sheet(
     if existing and any(row.id for row in sheet.rows):
         stored_rows = {row.id: row.values for row in (await _all_rows(access, store)).value.rows}
     importing.keep_stored_ids(sheet, stored_rows)
-    # Skip these checks when a call is repeated with its operation id. Its first attempt may have
-    # created the table and added rows, which would then count twice.
-    is_first = args.dry_run or not access.op_id
-    if existing and is_first and args.is_new:
+    # A write with the caller's operation id may be a repeat, and skips these checks. Its first
+    # attempt may have created the table and added rows, which would then count twice.
+    is_surely_first = args.dry_run or not access.op_id
+    if existing and is_surely_first and args.is_new:
         raise Rejected("version_mismatch", f"there is a table {store} already")
-    if existing and is_first and (why := importing.lack_of_room(sheet, store, existing.row_count)):
+    if (
+        existing
+        and is_surely_first
+        and (why := importing.lack_of_room(sheet, store, existing.row_count))
+    ):
         raise Rejected("too_many", why)
     return sheet, importing.overwritten(sheet, stored_rows), existing.version if existing else 0
 

@@ -18,13 +18,19 @@ MAX_QUERY_TOKENS: Final = 128
 MIN_PREFIX_CHARS: Final = 3
 MAX_NAME_WORDS: Final = 8
 
-# Accents, Hebrew and Arabic vowel points, and invisible characters. Other combining marks are
-# letters of their script, and so is the breve of the Cyrillic short i.
+# Accents, Hebrew and Arabic vowel points, and invisible characters. Other combining marks stay,
+# because they make a different letter, as the breve does in the Cyrillic short i.
 _IGNORED: Final = re.compile(
     "[\u0300-\u0305\u0307-\u036f\u0591-\u05bd\u05bf\u05c1\u05c2\u05c7\u0640\u064b-\u0652"
     "\u00ad\u200b-\u200f\u202a-\u202e\u2060\u2066-\u2069\ufe00-\ufe0f\ufeff]|(?<!\u0438)\u0306"
 )
-_PLAIN: Final = {"\u00f8": "o", "\u0142": "l", "\u0111": "d", "\u0131": "i", "\u2019": "'"}
+_ASCII_EQUIVALENTS: Final = {
+    "\u00f8": "o",
+    "\u0142": "l",
+    "\u0111": "d",
+    "\u0131": "i",
+    "\u2019": "'",
+}
 
 # Thai, Lao, Myanmar, Khmer, kana, Han and Hangul, whose words are not set apart by spaces.
 _UNSPACED: Final = (
@@ -35,7 +41,7 @@ _UNSPACED_RUN: Final = re.compile(f"([{_UNSPACED}]+)")
 _TERM: Final = re.compile(r'"([^"]+)"|([^\s"]+)')
 """A phrase in double quotes, or else a word."""
 
-_FILLER: Final = re.compile(
+_STOP_WORDS: Final = re.compile(
     r"(?:how|what|when|where|which|who|why|it|that|there)(?: s)?|whom|whose|while|can|could|should"
     r"|would|will|shall|may|might|must|do|does|did|doing|done|am|is|are|was|were|be|been|being|have"
     r"|has|had|having|i|me|we|you|he|him|she|her|they|them|my|our|your|his|hers|its|their|a|an|the"
@@ -49,7 +55,7 @@ _FILLER: Final = re.compile(
 _NAME: Final = re.compile(r"(?<![A-Za-z0-9])[A-Za-z][a-z0-9]*+[A-Z][A-Za-z0-9]{1,60}+")
 """A name in camel case, such as `getShippingMethod`."""
 
-_HUMP: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})")
+_CAMEL_BOUNDARY: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})")
 """The boundary between two words of such a name. `HTTPServer` splits before `Server`."""
 
 _ACRONYM: Final = re.compile(r"\b[A-Z]{2,}\b")
@@ -65,7 +71,7 @@ def fold(text: str) -> str:
     if text.isascii():
         return text.lower()
     plain = _IGNORED.sub("", unicodedata.normalize("NFKD", text).casefold())
-    for letter, replacement in _PLAIN.items():
+    for letter, replacement in _ASCII_EQUIVALENTS.items():
         plain = plain.replace(letter, replacement)
     return unicodedata.normalize("NFC", plain)
 
@@ -83,7 +89,7 @@ def name_parts(text: str) -> str:
     """
     found: list[str] = []
     for name in dict.fromkeys(_NAME.findall(text)):
-        if 1 < len(words := _HUMP.split(name)) <= MAX_NAME_WORDS:
+        if 1 < len(words := _CAMEL_BOUNDARY.split(name)) <= MAX_NAME_WORDS:
             found += (*words, *("".join(words[at:]) for at in range(1, len(words) - 1)))
     return " ".join([*found, *symbol_tokens(text)]).lower()
 
@@ -125,7 +131,7 @@ def terms(query: str) -> list[Term]:
     for phrase, word in _TERM.findall(fold(query[:MAX_QUERY_CHARS])):
         if text := _words(phrase or word):
             found[Term(text, bool(phrase))] = None
-    wanted = _without_filler(list(found), query[:MAX_QUERY_CHARS])[:MAX_TERMS]
+    wanted = _without_stop_words(list(found), query[:MAX_QUERY_CHARS])[:MAX_TERMS]
     sizes = accumulate(_tokens(term.text) for term in wanted)
     return [term for term, size in zip(wanted, sizes, strict=True) if size <= MAX_QUERY_TOKENS]
 
@@ -141,11 +147,11 @@ def _tokens(text: str) -> int:
     return len(_spaced(text).split())
 
 
-def _without_filler(found: list[Term], query: str) -> list[Term]:
+def _without_stop_words(found: list[Term], query: str) -> list[Term]:
     """Drop English function words, unless nothing else is left. Acronyms, such as IT, stay."""
     acronyms = {word.lower() for word in _ACRONYM.findall(query)}
     return [
-        t for t in found if t.quoted or t.text in acronyms or not _FILLER.fullmatch(t.text)
+        t for t in found if t.quoted or t.text in acronyms or not _STOP_WORDS.fullmatch(t.text)
     ] or found
 
 
