@@ -112,7 +112,7 @@ KINDS: Final = {
     "note": "another event, named by `code`",
 }
 
-Hear = Callable[[Record], None]
+Listener = Callable[[Record], None]
 
 
 class History:
@@ -125,19 +125,19 @@ class History:
         self._now = now
         self._hash = hashlib.sha256()
         self._encode = msgspec.json.Encoder().encode
-        self._hearers: list[Hear] = []
-        self._by_kind: dict[str, list[Hear]] = {}
+        self._listeners: list[Listener] = []
+        self._by_kind: dict[str, list[Listener]] = {}
         self.last: deque[Record] = deque(maxlen=KEPT_RECORDS)
         self.count = 0
 
-    def hear(self, hearer: Hear, kinds: tuple[str, ...]) -> None:
-        """Call `hearer` with each record of those kinds, in the order of registration."""
+    def hear(self, listener: Listener, kinds: tuple[str, ...]) -> None:
+        """Call `listener` with each record of those kinds, in the order of registration."""
         for kind in kinds:
-            self._by_kind.setdefault(kind, []).append(hearer)
+            self._by_kind.setdefault(kind, []).append(listener)
 
-    def hear_all(self, hearer: Hear) -> None:
-        """Call `hearer` with every record, after those that asked for its kind."""
-        self._hearers.append(hearer)
+    def hear_all(self, listener: Listener) -> None:
+        """Call `listener` with every record, after those that asked for its kind."""
+        self._listeners.append(listener)
 
     def add(self, kind: str, **fields: object) -> None:
         """Record an event at the current time."""
@@ -148,10 +148,10 @@ class History:
         self._hash.update(line)
         self.count += 1
         self.last.append(record)
-        for hearer in self._by_kind.get(record.kind, ()):
-            hearer(record)
-        for hearer in self._hearers:
-            hearer(record)
+        for listener in self._by_kind.get(record.kind, ()):
+            listener(record)
+        for listener in self._listeners:
+            listener(record)
 
     @property
     def digest(self) -> str:

@@ -268,11 +268,13 @@ class Compactor:
         recent = messages[cut:]
         shortened = with_short_results(old)
         is_enough = self._request_bytes([*shortened, *recent]) <= COMPACT_TO * context_bytes
-        room = VERBATIM_SHARE * context_bytes
-        free = 0 if kept_rounds else FULL_SHARE * context_bytes - self._request_bytes(recent)
-        if free > 0:
-            room = min(room, free / 2)  # a long new input comes before what was said earlier
-        verbatim = _verbatim_messages(messages, cut, room)
+        verbatim_bytes = VERBATIM_SHARE * context_bytes
+        # With no rounds kept, `recent` is the turn's new input, which is never shortened. If it is
+        # long, the earlier messages get only half of the space that it leaves.
+        free_bytes = 0 if kept_rounds else FULL_SHARE * context_bytes - self._request_bytes(recent)
+        if free_bytes > 0:
+            verbatim_bytes = min(verbatim_bytes, free_bytes / 2)
+        verbatim = _verbatim_messages(messages, cut, verbatim_bytes)
         saved_by_summary = sum(map(size_of, shortened)) - sum(map(size_of, verbatim))
         if is_enough or saved_by_summary < MIN_SAVED_SHARE * context_bytes:
             if shortened != old:

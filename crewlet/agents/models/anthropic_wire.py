@@ -43,7 +43,7 @@ def request(
             sent[-1]["content"] += blocks
         elif blocks:
             sent.append({"role": role, "content": blocks})
-    if sent:  # the clouds refuse the mark at the request's top level
+    if sent:  # mark the last block, because cloud providers refuse a mark on the whole request
         sent[-1]["content"][-1] = sent[-1]["content"][-1] | CACHED
     functions = (fitted(one["function"]) for one in tools)
     offered = [
@@ -77,8 +77,8 @@ def _thinking(endpoint: ModelEndpoint) -> Json:
     if effort == "none":
         return _least_thinking(endpoint.model.lower(), version)
     if family == "claude" and version < (4, 6):
-        room = (endpoint.max_completion_tokens or 0) - _LEAST_BUDGET
-        budget = max(_LEAST_BUDGET, min(_BUDGETS.get(effort, 32_768), room))
+        max_budget = (endpoint.max_completion_tokens or 0) - _LEAST_BUDGET
+        budget = max(_LEAST_BUDGET, min(_BUDGETS.get(effort, 32_768), max_budget))
         return {"thinking": {"type": "enabled", "budget_tokens": budget}}
     effort = "low" if effort == "minimal" else effort
     if effort == "xhigh" and family == "claude" and version < (4, 7):
@@ -210,14 +210,14 @@ def read_completion(body: Json, settings: Collection[str] = ()) -> Completion | 
         return no_answer(body, settings)
     usage = usage_in(counts)
     uses = [one for one in blocks if one["type"] == "tool_use"]
-    is_plain = all(one["type"] in ("text", "tool_use") for one in blocks)
+    has_only_text_and_calls = all(one["type"] in ("text", "tool_use") for one in blocks)
     details = body.get("stop_details") or {}
     message = ModelMessage(
         content="".join(one["text"] for one in blocks if one["type"] == "text"),
         refusal=details.get("explanation") if stop == "refusal" else None,
         tool_calls=tuple(ToolCall(Function(one["name"], one["input"]), one["id"]) for one in uses),
         reasoning_items=None
-        if is_plain
+        if has_only_text_and_calls
         else [without(one, "input") if one["type"] == "tool_use" else one for one in blocks],
     )
     choice = Choice(message, str(stop or ""))

@@ -23,7 +23,7 @@ OUTPUT_LINES: Final = 10
 """How many last lines of a failed check are printed."""
 
 FIRST_POLL_S: Final = 0.05
-LAST_POLL_S: Final = 1.0
+MAX_POLL_S: Final = 1.0
 PULL_REQUEST_WAIT_S: Final = 60.0
 """How long the command waits for a pull request to open."""
 
@@ -82,6 +82,7 @@ def _wait_for_revert(data: Path, begun: Json) -> Json:
         rows = map(json.loads, ask(data, "workspace.branches", {"key": begun["item"]}))
         work: Json = next(rows, {"state": "withdrawn", "check": None})
         is_opening = work["state"] == "submitted" and not work["pull_request"]
+        # A revert is "approved" until the node has checked it and tried to land it.
         if work["state"] != "approved" and not (is_opening and submitted_s < PULL_REQUEST_WAIT_S):
             return work
         if not has_said_waiting and sys.stderr.isatty():
@@ -89,7 +90,7 @@ def _wait_for_revert(data: Path, begun: Json) -> Json:
         has_said_waiting = True
         threading.Event().wait(pause_s)
         submitted_s += pause_s if is_opening else 0
-        pause_s = min(pause_s * 1.2, LAST_POLL_S)
+        pause_s = min(pause_s * 1.2, MAX_POLL_S)
 
 
 def _success(key: str, item: str, work: Json) -> str:

@@ -15,6 +15,7 @@ OVERHEAD_BYTES: Final = 128
 """An upper estimate of what the broker stores with a record besides subject, id and body."""
 
 _DECAY: Final = 0.9
+"""The weight that earlier batches keep at each commit, in the estimate of the applier's speed."""
 
 
 class Progress:
@@ -41,8 +42,9 @@ class Progress:
         self._empty_through = 0  # the broker has nothing more to deliver up to this sequence
         # When the last delivery or state of the log arrived.
         self._last_update_s: float | None = None
-        self._drained = 0.0  # recently applied records; `_drain_s` is the time that they took
-        self._drain_s = 0.0
+        # Decaying sums of the applied records and of the time that they took.
+        self._applied_records = 0.0
+        self._applying_s = 0.0
 
     @property
     def reached(self) -> int:
@@ -81,6 +83,7 @@ class Progress:
         barriers. The log is then not the one that we knew. If sequences are missing, the first of
         each run goes into `gaps`, and no later record is applied before `close_gaps`.
         """
+        # `log_bytes` already includes the records up to the last state that was read.
         counted = 0 if self.log is None else self.log.last
         for entry in entries:
             if entry.seq > counted:
@@ -138,8 +141,8 @@ class Progress:
         for _ in range(records):
             self.waiting_bytes -= len(self.waiting.popleft().body)
         if took_s > 0:
-            self._drained = self._drained * _DECAY + records
-            self._drain_s = self._drain_s * _DECAY + took_s
+            self._applied_records = self._applied_records * _DECAY + records
+            self._applying_s = self._applying_s * _DECAY + took_s
 
     def unheard(self) -> int:
         """How far the log's end, as last read, lies beyond the deliveries."""
@@ -156,7 +159,9 @@ class Progress:
         records = len(self.waiting) + max(self._pending, self.unheard())
         if not records:
             return Lag(0, 0.0)
-        return Lag(records, records * self._drain_s / self._drained if self._drained else None)
+        if not self._applied_records:
+            return Lag(records, None)
+        return Lag(records, records * self._applying_s / self._applied_records)
 
 
 def size_of(subject: str, body: bytes) -> int:

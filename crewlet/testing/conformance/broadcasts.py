@@ -52,11 +52,11 @@ async def every_node_hears_it(harness: Harness) -> None:
     one = await harness.client()
     two = await harness.client()
     topic = topics.event(harness.name())
-    ears = [Heard(), Heard(), Heard()]
-    for client, heard in zip((one, two, two), ears, strict=True):
+    subscribers = [Heard(), Heard(), Heard()]
+    for client, heard in zip((one, two, two), subscribers, strict=True):
         await client.subscribe(topics.EVENTS, heard.listen)
     await send(one, topic, "a")
-    for heard in ears:
+    for heard in subscribers:
         await heard.until(topic)
         assert heard.bodies(topic) == ["a"]
 

@@ -35,7 +35,7 @@ class Job(Struct, frozen=True):
     cancel_in_s: float | None
 
 
-class Desks(Protocol):
+class TaskApi(Protocol):
     """The calls about tasks that one node's process offers."""
 
     async def send(self, job: Job) -> bool: ...
@@ -52,13 +52,13 @@ class Callers:
     id.
     """
 
-    def __init__(self, fleet: Fleet, seats: Sequence[str], nodes: Mapping[str, Desks]) -> None:
+    def __init__(self, fleet: Fleet, seats: Sequence[str], nodes: Mapping[str, TaskApi]) -> None:
         self.ids: dict[str, str] = {}
         self.ended = False
         self._fleet = fleet
         self._seats = seats
         self._nodes = nodes
-        self._chance = Random(f"callers {fleet.plan.seed}")  # noqa: S311 - not a secret
+        self._random = Random(f"callers {fleet.plan.seed}")  # noqa: S311 - not a secret
 
     async def run(self) -> None:
         """Send tasks until `ended` is set. Calls that have begun continue."""
@@ -67,7 +67,7 @@ class Callers:
                 job = self._draw_job()
                 self.ids[named_id(job.seat, job.id)] = job.id
                 group.create_task(self._run_job(job))
-                await asyncio.sleep(self._chance.expovariate(TASKS_PER_S))
+                await asyncio.sleep(self._random.expovariate(TASKS_PER_S))
 
     def last_job(self) -> Job:
         """A delayed task that nothing ends before its turn."""
@@ -80,16 +80,16 @@ class Callers:
 
     def _draw_job(self) -> Job:
         """Draw a random task. Cancels and expiries often come just when the task is due."""
-        chance = self._chance
-        delay_s = chance.choice((0.0, 0.0, 1.0, 5.0, 30.0))
-        cancel_in_s = chance.choice((0.0, 2.0, delay_s, delay_s + 0.01, delay_s + 3.0))
+        random = self._random
+        delay_s = random.choice((0.0, 0.0, 1.0, 5.0, 30.0))
+        cancel_in_s = random.choice((0.0, 2.0, delay_s, delay_s + 0.01, delay_s + 3.0))
         return Job(
-            seat=chance.choice(self._seats),
+            seat=random.choice(self._seats),
             id=f"t-{len(self.ids) + 1}",
-            conversation=chance.choice(("", "shared")),
+            conversation=random.choice(("", "shared")),
             delay_s=delay_s,
-            expires_s=chance.choice((1, 4, 20)) if chance.random() < 0.35 else None,
-            cancel_in_s=cancel_in_s if chance.random() < 0.4 else None,
+            expires_s=random.choice((1, 4, 20)) if random.random() < 0.35 else None,
+            cancel_in_s=cancel_in_s if random.random() < 0.4 else None,
         )
 
     async def _run_job(self, job: Job) -> None:
@@ -99,10 +99,10 @@ class Callers:
             await asyncio.sleep(job.cancel_in_s)
             note("task_cancel")
             status = await self._call(lambda node: node.cancel(job))
-            if not status.note:
+            if not status.note:  # a note says why the task was not cancelled
                 note("task_cancel", code="confirmed")
             self._note_status(status)
-        await asyncio.sleep(job.delay_s + self._chance.uniform(0.0, 20.0))
+        await asyncio.sleep(job.delay_s + self._random.uniform(0.0, 20.0))
         self._note_status(await self._call(lambda node: node.status(job)))
 
     def _note_status(self, status: TaskStatus) -> None:
@@ -113,12 +113,12 @@ class Callers:
             )  # fmt: skip
 
     async def _call[T](
-        self, call: Callable[[Desks], Awaitable[T]], hosts: Sequence[Host] = ()
+        self, call: Callable[[TaskApi], Awaitable[T]], hosts: Sequence[Host] = ()
     ) -> T:
         """Make a call on random nodes, of `hosts` if given, until one answers."""
         fleet = self._fleet
         while True:
-            host = self._chance.choice(hosts or fleet.hosts)
+            host = self._random.choice(hosts or fleet.hosts)
             if host.works:
                 reply: asyncio.Future[T | None] = fleet.world.create_future()
                 host.run(partial(self._serve, call, self._nodes[host.name], reply))
@@ -128,7 +128,10 @@ class Callers:
             await asyncio.sleep(RETRY_S)
 
     async def _serve[T](
-        self, call: Callable[[Desks], Awaitable[T]], node: Desks, reply: asyncio.Future[T | None]
+        self,
+        call: Callable[[TaskApi], Awaitable[T]],
+        node: TaskApi,
+        reply: asyncio.Future[T | None],
     ) -> None:
         """Run a call in the node's process. The reply is None if the call failed."""
         value = None

@@ -148,6 +148,7 @@ class FaultyFleet:
             await self.fill()
 
     async def calm(self) -> None:
+        """Cancel a `failpoint` that has not fired yet, and replace the missing nodes."""
         self._writes_until_kill = 0
         await self.fill()
 

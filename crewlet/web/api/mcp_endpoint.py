@@ -84,8 +84,9 @@ class _WithoutSecrets:
         except Exception as error:
             result = ToolResult(failure_of(error).message, failed=True)
         # The tools of a state log, such as the tracker's, return stored documents as JSON.
-        of_log = any(tool.name == name and tool.exact_argument for tool in await self.tools())
-        if of_log and not result.failed:
+        # They are recognised by their `exact_argument`, which other tools lack.
+        is_log_tool = any(tool.name == name and tool.exact_argument for tool in await self.tools())
+        if is_log_tool and not result.failed:
             text = masked_document(result.text.encode()).decode()
         else:
             text = redacted_json(result.text)

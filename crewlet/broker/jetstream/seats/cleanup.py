@@ -41,7 +41,7 @@ class SeatCleanup:
         self._stream = stream
         self._settled: dict[str, set[int]] = {}  # by topic: the positions to delete
         self._unowned: dict[str, int] = {}  # by topic: delete all up to this position
-        self._void: set[tuple[str, int]] = set()  # the `in_flight` of `reset`: not to be deleted
+        self._in_flight_at_reset: set[tuple[str, int]] = set()  # never deleted; see `reset`
         self._task: asyncio.Task[None] | None = None
         self._search: asyncio.Task[None] | None = None
 
@@ -56,8 +56,8 @@ class SeatCleanup:
 
     def settled(self, topic: str, position: int) -> None:
         """Queue a message for deletion that a reader of the seat's durable has settled for good."""
-        if (topic, position) in self._void:
-            self._void.remove((topic, position))
+        if (topic, position) in self._in_flight_at_reset:
+            self._in_flight_at_reset.remove((topic, position))
         else:
             self._settled.setdefault(topic, set()).add(position)
             self._start()
@@ -70,7 +70,7 @@ class SeatCleanup:
         """
         self.close()
         self.look_for_returned()
-        self._void.update(in_flight)
+        self._in_flight_at_reset.update(in_flight)
 
     def unowned(self, topic: str, position: int) -> None:
         """Queue the deletion of a topic's messages up to `position`.

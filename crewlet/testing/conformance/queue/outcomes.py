@@ -14,7 +14,7 @@ from crewlet.events import decode
 from crewlet.testing.conformance.harness import pass_time
 from crewlet.testing.conformance.queue.bench import Bench
 from crewlet.testing.conformance.queue.case import Table
-from crewlet.testing.conformance.queue.reader import Reader, Said
+from crewlet.testing.conformance.queue.reader import Reader, ScriptedOutcome
 
 CASES: Final = Table()
 
@@ -111,7 +111,7 @@ async def redelivery_rotates_across_members(bench: Bench) -> None:
     """A failed message may be redelivered to another member of the group."""
     one = await bench.mailbox()
     two = await one.peer()
-    naks: list[Said] = [Nak("planted")] * 6
+    naks: list[ScriptedOutcome] = [Nak("planted")] * 6
     first = Reader({"a": naks})
     second = Reader({"a": naks})
     await one.subscribe(first)
@@ -146,7 +146,7 @@ async def exhausted_redeliveries_dead_letter_the_event(bench: Bench) -> None:
 async def a_deferral_on_the_last_delivery_is_a_dead_letter(bench: Bench) -> None:
     """The delivery limit applies to deferrals too."""
     box = await bench.mailbox()
-    naks: list[Said] = [Nak("planted")] * (MAX_DELIVERIES - 1)
+    naks: list[ScriptedOutcome] = [Nak("planted")] * (MAX_DELIVERIES - 1)
     reader = Reader({"a": [*naks, Defer("too late", retry_after_s=0.0)]})
     await box.subscribe(reader)
     await box.send("a")
@@ -237,7 +237,7 @@ async def what_cannot_be_read_is_dropped(bench: Bench) -> None:
 async def a_backoff_doubles_to_half_a_minute(bench: Bench) -> None:
     """The backoff starts at 1 s and doubles with each failure. A deferral is no failure."""
     box = await bench.mailbox(backoff=Backoff())
-    naks: list[Said] = [Nak("planted")] * 7
+    naks: list[ScriptedOutcome] = [Nak("planted")] * 7
     reader = Reader({"a": [*naks[:1], Defer("moved", retry_after_s=0.0), *naks[1:]]})
     await box.subscribe(reader)
     await box.send("a")

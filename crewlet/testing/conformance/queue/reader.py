@@ -11,7 +11,7 @@ from crewlet.broker.queue import Batch
 from crewlet.events import Event, Trace
 from crewlet.testing.conformance.harness import SOON_S
 
-type Said = Outcome | Exception | None
+type ScriptedOutcome = Outcome | Exception | None
 """What a scripted call does: it returns the outcome, or raises the exception."""
 
 BEGIN: Final = datetime(2026, 3, 1, tzinfo=UTC)
@@ -43,11 +43,11 @@ class Reader:
     """A handler. `script` lists, by event name, the outcomes of successive deliveries. All other
     calls are acknowledged."""
 
-    def __init__(self, script: Mapping[str, Sequence[Said]] | None = None) -> None:
+    def __init__(self, script: Mapping[str, Sequence[ScriptedOutcome]] | None = None) -> None:
         self.calls: list[Batch] = []
         self.ended = 0
         self.at: list[float] = []
-        self._script = {name: list(said) for name, said in (script or {}).items()}
+        self._script = {name: list(outcomes) for name, outcomes in (script or {}).items()}
         self._held: dict[str, asyncio.Event] = {}
         self._changed = asyncio.Event()
 

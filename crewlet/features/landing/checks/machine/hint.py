@@ -89,9 +89,9 @@ def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hi
     """
     if situation.merge == "off" or not threads.is_waiting(landing):
         return []
-    # A comment would answer it.
-    is_asking = landing.hold is not None and landing.hold.code == "question"
-    if is_asking or landing.passed is None or landing.passed.shown_at is None:
+    # While the agent's question is open, a comment may be its answer, so it gets no hint.
+    awaits_answer = landing.hold is not None and landing.hold.code == "question"
+    if awaits_answer or landing.passed is None or landing.passed.shown_at is None:
         return []
     posts = _posts(landing, situation)
     if not (why := _what_is_missing(landing, situation, posts, audience)):
@@ -252,7 +252,7 @@ def _needs_approval(landing: Landing, situation: Situation) -> bool:
     return is_due or bool(consent.objections) or landing.needs_approval(consent.automerge)
 
 
-# -- the wording-----------------------------------------------------------------------
+# -- the wording ----------------------------------------------------------------------
 
 
 def _objectors_sentence(steps: RequiredSteps, objections: Objections, audience: Audience) -> str:

@@ -93,17 +93,22 @@ async def request_review(
     logins = map(people.login_of, visit.pull.objections.reviewers)
     objectors = ["" if people.is_disabled(one) else one for one in logins]
     wanted = wanted_for(landing, snapshot, _candidates(visit, linked_items), read, objectors)
-    made = visit.pull.review_request  # the node's last request for reviews, or None
+    previous = visit.pull.review_request
     if wanted is None:
-        if made is not None:
+        if previous is not None:
             await visit.apply(ReviewRequested(None))
         return
     wanted = WantedReviewers(tuple(filterfalse(people.is_disabled, wanted.logins)), wanted.each)
+    # `after` is the id of these people's latest review. It rises when one of them reviews again,
+    # and the same commit may then get a new request.
     after = max((one.id for one in snapshot.reviews if one.by in wanted.logins), default=0)
-    if made and (made.commit, made.after, made.tried) == (landing.head, after, wanted.logins):
+    current = (landing.head, after, wanted.logins)
+    if previous and (previous.commit, previous.after, previous.tried) == current:
         return
-    is_open = made is not None and made.commit == landing.head and after <= made.after
-    if made and is_open and wanted.each and set(wanted.logins) < set(made.asked):
+    is_unanswered = (
+        previous is not None and previous.commit == landing.head and after <= previous.after
+    )
+    if previous and is_unanswered and wanted.each and set(wanted.logins) < set(previous.asked):
         # All of them were asked already. On Gitea, asking again would void a review just given.
         asked = wanted.logins
     else:
