@@ -6,6 +6,8 @@ function)` for any other action.
 
 A *cell* holds an actor's address and inbox, and outlasts the restarts that replace the actor's
 instance. It handles a few messages in a row, and then yields the dispatcher to other cells.
+That is one `turn`. It swaps `inbox` with the empty list `batch`, and reverses that, so that it can
+pop the oldest message from the end while new ones are appended to `inbox`.
 """
 
 from collections.abc import Callable, Coroutine
@@ -24,11 +26,11 @@ from actors.system.thespian_types import StatusRequest, ThespianActor, actor_sta
 Handler = Callable[[Any, Any, Address], None]
 """An entry of the dispatch table: an unbound method."""
 
-A_TURN: Final = (None,) * MESSAGES_A_TURN
+TURN_ITERATIONS: Final = (None,) * MESSAGES_A_TURN
 """Iterated instead of a range, which would be created for every turn, often of one message."""
 
 NONE_YET: Final[dict[Any, Any]] = {}
-"""Shared empty dict that saves memory in idle cells. Never written to."""
+"""Shared empty dict that saves memory in idle cells. A cell replaces it before its first write."""
 
 
 class ActorHooks(ThespianActor):
@@ -155,18 +157,18 @@ class RunningCell(Cell):
             return
         base = self.base
         outbox = base.outbox
-        find = self.table.get
+        handler_for = self.table.get
         batch = self.batch
         actor = self.actor
         base.current = self
-        for _ in A_TURN:
+        for _ in TURN_ITERATIONS:
             if not batch:
                 batch = self.inbox
                 self.batch, self.inbox = batch, self.batch
                 batch.reverse()
             message, sender = batch.pop()
             try:
-                handler = find(message.__class__)
+                handler = handler_for(message.__class__)
                 if handler is None:
                     self._dispatch_other(message, sender)
                 else:
@@ -223,7 +225,7 @@ class RunningCell(Cell):
             return True
         previous = base.current
         base.current = self
-        held = base.outbox.copy()
+        outer_actions = base.outbox.copy()  # those of another cell's handler that is running
         base.outbox.clear()
         try:
             work()
@@ -235,7 +237,7 @@ class RunningCell(Cell):
             return True
         finally:
             base.current = previous
-            base.outbox.extend(held)
+            base.outbox.extend(outer_actions)
 
     def commit(self) -> None:
         """Carry out the handler's actions in order."""

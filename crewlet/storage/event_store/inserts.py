@@ -36,7 +36,7 @@ def insert(db: apsw.Connection, entries: Sequence[Entry], item_of: Callable[[str
         _insert_rows(
             db, "OR IGNORE INTO event", [(no, *columns_of(one)) for no, one in new.items()]
         )
-        if db.total_changes() - before != len(new):
+        if db.total_changes() - before != len(new):  # some were duplicates
             kept = db.execute("SELECT no FROM event WHERE no >= ?", (first,)).fetchall()
             new = {no: new[no] for (no,) in kept}  # type: ignore[index,misc]
         _insert_rows(db, "INTO body", [(no, one.body) for no, one in new.items()])
@@ -70,7 +70,7 @@ def _add_to_sums(db: apsw.Connection, new: Sequence[Entry], item_of: Callable[[s
 def _insert_rows(
     db: apsw.Connection, into: str, rows: Sequence[tuple[Any, ...]], suffix: str = ""
 ) -> None:
-    """Run `INSERT {into} VALUES ... {then}` for all rows, with _ROWS_PER_INSERT in each."""
+    """Run `INSERT {into} VALUES ... {suffix}` for all rows, with _ROWS_PER_INSERT in each."""
     done = 0
     for size in _ROWS_PER_INSERT:
         while len(rows) - done >= size:

@@ -76,7 +76,7 @@ class Writer:
         self._full_until_s = 0.0
         self._unusable: dict[int, tuple[float, str]] = {}  # by day: when to retry, and the problem
         self._broken: list[int] = []  # the days whose corrupt file was set aside
-        self._items: dict[str, str] = {}  # each recent turn's work item
+        self._item_by_turn: dict[str, str] = {}  # each recent turn's work item
         self._tidied_s = -TIDY_S
 
     def open(self) -> None:
@@ -124,7 +124,7 @@ class Writer:
     ) -> list[tuple[Sequence[Entry], str]]:
         """Write the entries. Return the groups of entries that failed, each with the reason.
 
-        With `durable`, return only once the disk has the others.
+        With `durable`, return only once the written entries are synced to the disk.
         """
         if self._clock.monotonic() - self._tidied_s >= TIDY_S:
             self.tidy()
@@ -132,9 +132,9 @@ class Writer:
         for one in entries:
             by_day.setdefault(one.at // DAY, []).append(one)
             if one.work_item and one.row.turn_id:
-                self._items[one.row.turn_id] = one.work_item
-        if len(self._items) > 2 * CACHED_TURNS:
-            self._items = dict(list(self._items.items())[-CACHED_TURNS:])
+                self._item_by_turn[one.row.turn_id] = one.work_item
+        if len(self._item_by_turn) > 2 * CACHED_TURNS:
+            self._item_by_turn = dict(list(self._item_by_turn.items())[-CACHED_TURNS:])
         results = [(part, self._write_day(day, part, durable)) for day, part in by_day.items()]
         self._update_trouble()
         return [(part, reason) for part, reason in results if reason]
@@ -166,10 +166,11 @@ class Writer:
         db = self._days.writing(day)
 
         def item_of(turn: str) -> str:
-            if turn not in self._items:
+            if turn not in self._item_by_turn:
                 sql = "SELECT max(item) FROM event INDEXED BY by_turn WHERE turn = ?"
-                self._items[turn] = db.execute(sql, (turn,)).get or ""
-            item = self._items[turn] = self._items.pop(turn)  # a long turn stays among the newest
+                self._item_by_turn[turn] = db.execute(sql, (turn,)).get or ""
+            # Move it to the end, so that trimming the cache does not drop a long turn.
+            item = self._item_by_turn[turn] = self._item_by_turn.pop(turn)
             return item
 
         if durable:
@@ -183,7 +184,8 @@ class Writer:
     def unreadable(self, day: int, error: BaseException) -> None:
         """Handle the failure of a read."""
         if is_corrupt(error):
-            if day not in self._broken or self._is_corrupt(day):  # else it was just replaced
+            # The read may have failed on a file that was replaced since. Then check the new one.
+            if day not in self._broken or self._is_corrupt(day):
                 self._set_aside(day, error)
         else:
             self._gaps.note(day * DAY, (day + 1) * DAY - 1, _unreadable(day))
@@ -292,9 +294,9 @@ class Writer:
     def tidy(self) -> None:
         """Watch the clock and the disk, delete expired days and save the gaps."""
         now = self._now()
-        steady_s = self._clock.monotonic()
-        self._tidied_s = steady_s
-        if jump := self._retention.jump(now, steady_s):
+        monotonic_s = self._clock.monotonic()
+        self._tidied_s = monotonic_s
+        if jump := self._retention.jump(now, monotonic_s):
             self._note_jump(now, jump)
         self._days.close_idle_readers()
         for day in self._days.vanished():
@@ -302,10 +304,12 @@ class Writer:
             self._gaps.lost(day * DAY, max(now, day * DAY), f"{day_name(day)}.db was deleted")
         with contextlib.suppress(OSError):  # a write reports an unusable folder
             for broken in (False, True):
-                for day in self._retention.expired(self._days.days(broken=broken), now, steady_s):
+                for day in self._retention.expired(
+                    self._days.days(broken=broken), now, monotonic_s
+                ):
                     self._days.remove(day, broken=broken)
             self._broken = self._days.days(broken=True)
-        if self._retention.trusted(steady_s):
+        if self._retention.trusted(monotonic_s):
             self._gaps.forget(now - self._retention_us)
         if self._make_room():
             self._retry_unusable()

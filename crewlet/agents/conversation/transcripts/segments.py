@@ -63,11 +63,11 @@ def _split(value: bytes) -> tuple[Label, bytes]:
     return msgspec.json.decode(line, type=Label), data
 
 
-_FORM: Final = Codec(lambda segment: b"%s\n%s" % (encoded(segment[0]), segment[1]), _split)
+_CODEC: Final = Codec(lambda segment: b"%s\n%s" % (encoded(segment[0]), segment[1]), _split)
 _KEPT: Final = "the logs' retention has passed"
 
 SEGMENTS: Final = StoreTable(
-    TRANSCRIPTS, "{handle}.{short}.{rest}", _FORM, until=_KEPT, erasure="delete"
+    TRANSCRIPTS, "{handle}.{short}.{rest}", _CODEC, until=_KEPT, erasure="delete"
 )
 SEGMENT_PARTS: Final = StoreTable(
     TRANSCRIPTS, "{handle}." + PARTS, BYTES, until=_KEPT, erasure="delete"
@@ -112,7 +112,7 @@ class Segments:
             text = await asyncio.to_thread(zlib.decompress, data) if label.parts else None
             rows = _rows.decode(text or zlib.decompress(data))
         except (zlib.error, *DECODE_ERRORS) as error:
-            entry = Entry(self._key, _FORM.encode((label, segment.data)), segment.revision)
+            entry = Entry(self._key, _CODEC.encode((label, segment.data)), segment.revision)
             raise report(self._store, TRANSCRIPTS, entry, error) from None
         return Span(
             conversation=label.conversation, log_id=label.log_id, first=label.first, rows=rows
@@ -125,7 +125,8 @@ class Segments:
 
         Raises Conflict unless `after` is the last segment.
         """
-        # A segment must not expire before the previous one, which would become the last again.
+        # The key's value is its newest unexpired segment. If this one expired before the previous
+        # one, that older segment would be taken for the end of the log.
         until = max(until, now + LEAST_AGE, *([after.label.until] if after else []))
         if after is not None and until < after.label.until + MARGIN:
             age = until + MARGIN - now
@@ -136,9 +137,10 @@ class Segments:
         large = len(text) > PART_BYTES
         data = await asyncio.to_thread(zlib.compress, text) if large else zlib.compress(text)
         parts = parts_of(data) if len(data) > PART_BYTES else []
-        lasting = replace(TRANSCRIPTS, age_s=(age + LEAST_AGE).total_seconds())
+        # The parts expire later than the segment that refers to them.
+        parts_bucket = replace(TRANSCRIPTS, age_s=(age + LEAST_AGE).total_seconds())
         sequences = [
-            store.sequence_of(await store.put(lasting, self._parts_key, one)) for one in parts
+            store.sequence_of(await store.put(parts_bucket, self._parts_key, one)) for one in parts
         ]
         continues = after is not None and after.label.log_id == turn.log_id
         label = Label(

@@ -2,6 +2,9 @@
 
 A server drops a client for which too much is waiting (by default 64 MiB, or 10 s of writing), and
 a read that is repeated too early only adds to that.
+
+The connection raises its counter `large_reads` while a large message arrives. If the counter has
+changed, a read that has no answer yet is waiting behind such a message, and is given more time.
 """
 
 import asyncio
@@ -71,7 +74,7 @@ class PacedReads:
         with self._connection.silences.watching_topic("read", topic):
             if topic not in self._large:
                 async with self._some_at_a_time:
-                    if topic not in self._large:
+                    if topic not in self._large:  # it may have been added during the wait
                         return await self._read(topic, read, wait_s)
             async with self._one_at_a_time:
                 return await self._read(topic, read, wait_s)

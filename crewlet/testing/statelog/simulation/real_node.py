@@ -47,6 +47,7 @@ BUILDS: Final = {
     1: OLD_REGISTERS,
     2: replace(REGISTERS, commands=(*REGISTERS.commands, ADD2, BUMP2, PURGE2)),
 }
+"""The test domain as each version of a node's software knows it. Version 2 has more commands."""
 
 
 class SlowReplica(Replica):
@@ -145,7 +146,7 @@ class RealNode(Machine):
         self.on_commit: Callable[[], None] = lambda: None
         self._servers = servers
         self._file = MemoryFile()
-        self._file_after_commits: list[bytes] = []
+        self._file_versions: list[bytes] = []
         self._retained_at: Offset | None = None
 
     @property
@@ -157,7 +158,7 @@ class RealNode(Machine):
         runtime = self.world.runtime
         self._broker = broker = FaultyBroker(self.link, self.store, self._servers)
         self._service = service = StateLogService(
-            REGISTER, self._make, clock=self.clock, has_data=self.name in NODES
+            REGISTER, self._make_replica, clock=self.clock, has_data=self.name in NODES
         )
         service.holders = Holders(
             broker,
@@ -166,7 +167,7 @@ class RealNode(Machine):
             clock=self.clock,
             randomness=self.world.random,
         )
-        service.add_companion(self._keep)
+        service.add_companion(self._make_keeper)
         self._open(self._file.db.serialize("main"))
         self._file.fault = lambda: self._before_commit(incarnation)
 
@@ -186,8 +187,8 @@ class RealNode(Machine):
 
     def lose(self, *, everything: bool) -> None:
         """Take the node's file back by a few commits, or empty it if `everything`."""
-        del self._file_after_commits[0 if everything else -self.world.random.randint(1, 9) :]
-        self._open(self._file_after_commits[-1] if self._file_after_commits else b"")
+        del self._file_versions[0 if everything else -self.world.random.randint(1, 9) :]
+        self._open(self._file_versions[-1] if self._file_versions else b"")
 
     def health(self) -> Health | None:
         return None if self.replica is None else self.replica.health()
@@ -223,7 +224,7 @@ class RealNode(Machine):
         if content:
             self._file.db.deserialize("main", content)
 
-    def _make(self, domain: Domain) -> Replica:
+    def _make_replica(self, domain: Domain) -> Replica:
         file = self._file
         incarnation = self.incarnation
         link = self.link
@@ -245,7 +246,7 @@ class RealNode(Machine):
         replica.add_listener(lambda: self._committed(replica, file) if incarnation.alive else None)
         return replica
 
-    def _keep(self, replica: Replica) -> LogKeeper:
+    def _make_keeper(self, replica: Replica) -> LogKeeper:
         self._keeper = NotingKeeper(replica, cast(CompanyBroker, self._broker), clock=self.clock)
         self._keeper.note = self._note
         return self._keeper
@@ -264,6 +265,7 @@ class RealNode(Machine):
         checkpoint = schema.checkpoint(schema.ReadTables(file.db))
         health = replica.health()
         values = {str(key): value for key, value in file.db.execute("SELECT * FROM register")}
+        # `retained` counts the records that the node has set aside because it cannot apply them.
         event = "halt" if health.halted else "retain" if checkpoint.retained else "commit"
         self.world.note(f"node.{event}", self.name, checkpoint.position.offset)
         if not checkpoint.retained and self._retained_at == checkpoint.position.offset:
@@ -273,5 +275,5 @@ class RealNode(Machine):
         self.audit.committed(
             self.name, checkpoint.position.offset, checkpoint.at_us, values, digest
         )
-        self._file_after_commits.append(file.db.serialize("main") or b"")
+        self._file_versions.append(file.db.serialize("main") or b"")
         self.on_commit()

@@ -23,7 +23,8 @@ CHECK_S: Final = 5.0
 class WakeSingleton:
     """Gives the job of publishing wakes to one random node after another.
 
-    A former holder keeps publishing until the cursor shuts it out, as a frozen node would.
+    A former holder is not stopped. Like a node that was frozen, it keeps publishing until the
+    feed's stored cursor refuses its older fence.
     """
 
     def __init__(self, world: World, truth: Truth, nodes: Sequence[RealNode]) -> None:
@@ -31,7 +32,7 @@ class WakeSingleton:
         self._truth = truth
         self._nodes = nodes
         self._published: set[Offset] = set()
-        self._fence = 0
+        self._epoch = 0
 
     async def run(self) -> None:
         random = self._world.random
@@ -52,7 +53,7 @@ class WakeSingleton:
         return ("wakes", f"the wakes of {missing} were never published") if missing else None
 
     def _hand_over_to(self, node: RealNode) -> Link:
-        self._fence += 1
+        self._epoch += 1
         self._world.note("wakes.holder", node.name)
         link = node.link
 
@@ -70,7 +71,7 @@ class WakeSingleton:
         )
         feed.replica = node.replica
         node.on_commit = feed.changed.set
-        fence = Fence("worker:wakes", epoch=self._fence, revision=self._fence)
+        fence = Fence("worker:wakes", epoch=self._epoch, revision=self._epoch)
         lease = SimpleNamespace(fence=fence, may_settle=bool)
         chores = Chores(WorldClock(self._world))
         self._world.runtime.spawn(chores.run(feed.chore(cast(Any, lease))), node.incarnation)
@@ -86,7 +87,11 @@ class WakeSingleton:
             self._world.fail("wakes", f"{node} published {offset} before {missing}")
 
     def _unpublished(self, through: Offset) -> list[Offset]:
-        """The records up to an offset whose wakes are unpublished. A restore loses some."""
+        """Return the offsets up to `through` of the records whose wakes are unpublished.
+
+        Only records of an operation with an `Amount` wake a seat. After a restore (`fork` is set),
+        return none, because a restore may lose wakes.
+        """
         if self._truth.fork is not None:
             return []
         operations = self._truth.operations

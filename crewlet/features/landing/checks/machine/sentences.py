@@ -157,7 +157,11 @@ def who_objects(acts: Sequence[Act]) -> str:
 
 
 def _what_they_did(acts: Sequence[Act]) -> str:
-    """Say what the person of the last objection has done. A text weighs most."""
+    """Say whether the author of the last objection has written, moved the item or edited it.
+
+    An act's `field` is what it changed on the item, or '' for a message. If the person has both
+    written and changed the item, only the writing is reported.
+    """
     fields = {one.field for one in acts if one.by == acts[-1].by}
     if fields & {"", "comment"}:
         return DISCUSSED
@@ -205,8 +209,8 @@ def why_unapprovable(acts: Sequence[Act], reader: str) -> str:
     )
 
 
-def _when(acts: Act) -> str:
-    return f"{acts.at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+def _when(act: Act) -> str:
+    return f"{act.at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def not_shown(landing: Landing, run_id: str) -> str:

@@ -95,7 +95,7 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """
         acts = sorted({*self.acts, *new}, key=lambda one: (one.at, one.effect), reverse=True)
         sent = sorted(acts, key=lambda one: one.sent_at or one.at, reverse=True)
-        wanted = {*_first_of_each(acts), *_first_of_each(sent)}
+        wanted = {*_within_author_limits(acts), *_within_author_limits(sent)}
         # Also keep the first use of each command, since it applies to the acts before its repeats.
         wanted.update({(one.by, one.effect): one for one in acts if _is_command(one)}.values())
         kept = [one for one in acts if one in wanted]
@@ -103,9 +103,10 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
         wanted.difference_update(kept[MAX_LOGGED_ACTS:])
         lost = {one.by: one.at for one in reversed(acts) if _has_text(one) and one not in wanted}
         acts = kept[:MAX_LOGGED_ACTS][::-1]
-        # A writer without an act is past `cut_at`, which holds the work by itself.
-        writers = {one.by for one in acts}
-        trimmed = {by: at for by, at in (self.trimmed | lost).items() if by in writers}
+        # An author with no act left needs no entry in `trimmed`: `cut_at` is then set, and already
+        # tells readers that acts are missing.
+        authors = {one.by for one in acts}
+        trimmed = {by: at for by, at in (self.trimmed | lost).items() if by in authors}
         return replace(self, acts=tuple(acts), trimmed=trimmed, cut_at=cut_at)
 
     def as_acts(self) -> tuple[Act, ...]:
@@ -146,7 +147,7 @@ def follows(act: Act, task_time: datetime) -> bool:
     )
 
 
-def _first_of_each(acts: Iterable[Act]) -> Iterator[Act]:
+def _within_author_limits(acts: Iterable[Act]) -> Iterator[Act]:
     """Yield the first acts of each author and effect, up to the limit for that effect."""
     counts = Counter[tuple[str, str]]()
     for one in acts:
@@ -158,6 +159,7 @@ def _first_of_each(acts: Iterable[Act]) -> Iterator[Act]:
 
 
 def _is_command(act: Act) -> bool:
+    """Whether the act is a bare command, such as `automerge`. "words" is a possible objection."""
     return act.effect != "words" and not _has_text(act)
 
 

@@ -66,7 +66,11 @@ async def from_work(host: Host, item: Detail, work: Work, repo: str) -> Landing:
 async def from_request(
     host: Host, run: Run, asked: Publication, recorded: Mapping[str, Sequence[Work]]
 ) -> Landing:
-    """Work without an item has no other record than its request."""
+    """Build the waiting landing for `asked`, the request to merge that `run` has stored.
+
+    If the item's row in `recorded` has the same commit as passed, the work is taken from there.
+    Otherwise it is built from the request, which is the only record of work without an item.
+    """
     work = Work(
         seat=run.handle,
         branch=asked.branch,
@@ -78,7 +82,8 @@ async def from_request(
     for one in (one for key in asked.items[:1] for one in recorded.get(key, ())):
         if (one.branch, one.head, one.verdict) == (asked.branch, asked.commit, "passed"):
             work = one
-    # 0.3.1 noted no position, but kept a request open while its agent read the item.
+    # 0.3.1 did not store how far the agent had read the item. Its agent went on reading while the
+    # request was open, so the item counts as read up to the request's end, or else up to now.
     read_at = host.clock.now() if run.end is None else run.end.at
     landing = Landing(
         repo=host.company().workspaces[run.handle].repo,
@@ -88,7 +93,7 @@ async def from_request(
         base=asked.base,
         starts=(asked.start,),
         items=await _items(host, asked.items, "review", read_at),
-        last_turn=await _source_of_run(host, run),
+        last_turn=await _last_turn_of(host, run),
         why_needs_person=sentences.ASKED_BEFORE,
         request=run.run_id,
         requests=asked.earlier + 1,
@@ -136,7 +141,7 @@ async def _items(host: Host, keys: Sequence[str], claim: str, at: datetime) -> t
     return tuple(items)
 
 
-async def _source_of_run(host: Host, run: Run) -> LastTurn:
+async def _last_turn_of(host: Host, run: Run) -> LastTurn:
     origin = run.origin
     saved = await saved_origin(host.store, run.handle, origin.turn_id)
     return LastTurn(

@@ -26,12 +26,14 @@ MAX_RUNS: Final = 10
 """Of one workflow and event on a commit, the newest runs whose jobs are read."""
 
 _SERVICE_APPS: Final = ("dependabot", "github-pages")
+"""GitHub's own apps, whose checks do not count as tests of the base."""
+
 _METHODS: Final = {
     "squash": "allow_squash_merge",
     "merge": "allow_merge_commit",
     "rebase": "allow_rebase_merge",
 }
-_CLOSING_RULES: Final = ("pull_request", "required_status_checks", "update", "merge_queue")
+_NO_PUSH_RULES: Final = ("pull_request", "required_status_checks", "update", "merge_queue")
 """The types of rule that forbid a direct push to a branch."""
 
 _DEMANDS: Final = {
@@ -46,7 +48,9 @@ _DEMANDS: Final = {
 """What a rule demands of a merge, in words, by the rule's parameter."""
 
 _QUEUE_EVENTS: Final = ("added_to_merge_queue", "removed_from_merge_queue", "merged")
-_ROUNDING_S: Final = 2.0
+_TIME_TOLERANCE_S: Final = 2.0
+"""GitHub's times have whole seconds, so an event may seem this much older than it is."""
+
 _OBSTACLES: Final = {
     "blocked": "the branch's protection needs an approval, a check or a resolved conversation",
     "unstable": "a check has not passed",
@@ -54,7 +58,7 @@ _OBSTACLES: Final = {
 }
 """Why a pull request cannot be merged, by its `mergeable_state`."""
 
-_OF_NUMBER: Final = (
+_QUERY_BY_NUMBER: Final = (
     "query($owner: String!, $name: String!, $number: Int!) "
     "{ repository(owner: $owner, name: $name) { %s(number: $number) { %s } } }"
 )
@@ -82,11 +86,11 @@ class GitHub(Forge):
         counts = (
             fields.number(one, "parameters", "required_approving_review_count") for one in rules
         )
-        is_closed = any(one.get("type") in _CLOSING_RULES for one in rules)
-        is_signed = any(one.get("type") == "required_signatures" for one in rules)
-        impossible = "signed commits" if is_signed else ""
+        forbids_pushes = any(one.get("type") in _NO_PUSH_RULES for one in rules)
+        needs_signatures = any(one.get("type") == "required_signatures" for one in rules)
+        impossible = "signed commits" if needs_signatures else ""
         return Protection(
-            closed_to_pushes=is_closed or bool(is_protected and not rules),
+            closed_to_pushes=forbids_pushes or bool(is_protected and not rules),
             required_approvals=max(filter(None, counts), default=0),
             demands=(impossible,) if impossible else tuple(_demands(rules)),
             impossible=impossible,
@@ -111,6 +115,7 @@ class GitHub(Forge):
         edits = sorted(listed, key=lambda one: seconds(one, "editedAt"))
         new = [one for one in edits if seconds(one, "editedAt") > since]
         is_whole = found.get("totalCount") == len(listed)
+        # None means that the editors are unknown: GitHub lists no new edit, or not all of them.
         if not (new and is_whole and all(fields.name(one, "editor", "login") for one in new)):
             return None
         return {
@@ -132,7 +137,7 @@ class GitHub(Forge):
     async def _look_up(self, kind: str, number: int, wanted: str) -> Payload:
         """Read the GraphQL fields `wanted` of an `issue` or a `pullRequest`."""
         owner, _, name = self.address.name.partition("/")
-        query = _OF_NUMBER % (kind, wanted)
+        query = _QUERY_BY_NUMBER % (kind, wanted)
         found = await self.api.graphql(query, owner=owner, name=name, number=number)
         return fields.obj(found, "repository", kind)
 
@@ -234,7 +239,9 @@ class GitHub(Forge):
         last = next((one for one in timeline[::-1] if one.get("event") in _QUEUE_EVENTS), None)
         if last is None or last["event"] != "removed_from_merge_queue":
             return ""
-        is_new = seconds(last, "created_at") >= (since + self.api.skew).timestamp() - _ROUNDING_S
+        is_new = (
+            seconds(last, "created_at") >= (since + self.api.skew).timestamp() - _TIME_TOLERANCE_S
+        )
         return "it was removed from the merge queue" if is_new else ""
 
     async def leave_queue(self, number: int, request: str) -> bool:
