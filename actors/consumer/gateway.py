@@ -4,8 +4,8 @@ It tracks the deliveries in flight, finishes a fetch whose consumer has detached
 settlements until the broker accepts them. When a consumer restarts, the gateway requeues the
 previous incarnation's deliveries before the new one attaches.
 
-Each broker call runs as an effect, and its result goes to the `_on_...` method that `_ends` has for
-its kind.
+Each broker call runs as an effect, and its result goes to the `_on_...` method that
+`_result_handlers` has for its kind.
 """
 
 import asyncio
@@ -191,7 +191,7 @@ class _Sweep(Struct, frozen=True):
     attachment_id: int
 
 
-type End = Callable[[Any, EffectEnded], None]
+type ResultHandler = Callable[[Any, EffectEnded], None]
 
 
 class _RecallAgain(Struct, frozen=True):
@@ -211,7 +211,7 @@ class Gateway(Actor):
         self._cleanups: dict[Address, PendingCleanup] = {}
         self._flushers: list[Address] = []
         self._last_id = 0
-        self._ends: dict[Kind, End] = {
+        self._result_handlers: dict[Kind, ResultHandler] = {
             "attach": self._on_attached,
             "fetch": self._on_fetched,
             "recall": self._on_recalled,
@@ -245,7 +245,7 @@ class Gateway(Actor):
         attach: Callable[[], Coroutine[Any, Any, Attachment]] = partial(self._attach, request)
         lease_valid = settle_guard(request.lease, self.clock.monotonic)
         call = retry_until_accepted(attach, "attach", lease_valid) if request.patient else attach()
-        self._work("attach", entry, call)
+        self._start_effect("attach", entry, call)
 
     async def _attach(self, request: AttachBox) -> Attachment:
         lease_valid = settle_guard(request.lease, self.clock.monotonic)
@@ -300,7 +300,7 @@ class Gateway(Actor):
         entry.releasing = True
         assert entry.attachment is not None
         release = partial(self._broker.release, entry.attachment)
-        self._work("release", entry, retry_until_accepted(release, "release"))
+        self._start_effect("release", entry, retry_until_accepted(release, "release"))
 
     def _on_released(self, entry: AttachmentEntry, ended: EffectEnded) -> None:
         self._drop(entry)
@@ -328,7 +328,7 @@ class Gateway(Actor):
         if entry.attachment is not None and not entry.releasing:
             entry.releasing = True
             abandon = partial(self._broker.abandon, entry.attachment)
-            self._work("abandon", entry, retry_until_accepted(abandon, "abandon"))
+            self._start_effect("abandon", entry, retry_until_accepted(abandon, "abandon"))
 
     def _on_abandoned(self, entry: AttachmentEntry, ended: EffectEnded) -> None:
         """No reply is needed: the consumer was already stopped."""
@@ -352,9 +352,9 @@ class Gateway(Actor):
             earlier=self._cleanups.get(owner),
         )
         self._cleanups[owner] = cleanup
-        self._work("end", cleanup, self._end(cleanup))
+        self._start_effect("end", cleanup, self._await_stale_calls(cleanup))
 
-    async def _end(self, cleanup: PendingCleanup) -> None:
+    async def _await_stale_calls(self, cleanup: PendingCleanup) -> None:
         """Wait for the pending calls of earlier incarnations, so that none of them reaches the
         broker after the new incarnation has started."""
         if cleanup.earlier is not None:
@@ -384,7 +384,7 @@ class Gateway(Actor):
             (h.delivery, requeue_or_dead_letter(h.delivery, STARTED_AGAIN)) for h in cleanup.held
         ]
         settle = retry_until_accepted(partial(self._broker.settle, verdicts), "settle")
-        self._work("clear", cleanup, settle)
+        self._start_effect("clear", cleanup, settle)
 
     def _on_cleared(self, cleanup: PendingCleanup, ended: EffectEnded) -> None:
         for held in cleanup.held:
@@ -405,7 +405,7 @@ class Gateway(Actor):
             if request.read is not None and isinstance(entry.attachment, LeasedAttachment):
                 entry.attachment.box.skip(request.skipped, request.read)
             fetch = self._broker.fetch(entry.attachment, request.most, request.wait_s)
-            self._work("fetch", entry, fetch)
+            self._start_effect("fetch", entry, fetch)
 
     def _on_fetched(self, entry: AttachmentEntry, ended: EffectEnded) -> None:
         entry.fetching = False
@@ -442,7 +442,7 @@ class Gateway(Actor):
     def _recall(self, attachment_id: int) -> None:
         entry = self._live(attachment_id)
         if entry is not None and entry.attachment is not None and entry.fetching:
-            self._work("recall", entry, self._broker.recall(entry.attachment))
+            self._start_effect("recall", entry, self._broker.recall(entry.attachment))
             self.timer(f"recall {attachment_id}", RECALL_AGAIN_S, _RecallAgain(attachment_id))
 
     def _on_recalled(self, entry: AttachmentEntry, ended: EffectEnded) -> None:
@@ -463,7 +463,7 @@ class Gateway(Actor):
         settle = retry_until_accepted(
             partial(self._broker.settle, request.verdicts), "settle", lease_valid
         )
-        self._work("settle", settlement, settle)
+        self._start_effect("settle", settlement, settle)
 
     def _send_unconfirmed(self, request: SettleBox) -> bool:
         """Try the fast path for verdicts that need no confirmation: no task and no wait."""
@@ -526,7 +526,7 @@ class Gateway(Actor):
         if any(mailbox == entry.request.mailbox for mailbox, _ in self._in_flight):
             self._sweep_in(sweep.attachment_id, SWEEP_AGAIN_S)
         else:
-            self._work("sweep", entry, self._broker.sweep(entry.request.mailbox))
+            self._start_effect("sweep", entry, self._broker.sweep(entry.request.mailbox))
 
     def _on_swept(self, entry: AttachmentEntry, ended: EffectEnded) -> None:
         if ended.error is not None:
@@ -542,7 +542,7 @@ class Gateway(Actor):
 
     # -- effects ----------------------------------------------------------------------
 
-    def _work(
+    def _start_effect(
         self,
         kind: Kind,
         about: AttachmentEntry | PendingSettlement | PendingCleanup,
@@ -552,10 +552,10 @@ class Gateway(Actor):
 
     @handles(EffectEnded)
     def on_ended(self, ended: EffectEnded, sender: Address) -> None:
-        work: EffectTag = ended.tag  # type: ignore[assignment]
+        effect_tag: EffectTag = ended.tag  # type: ignore[assignment]
         if ended.error is not None and not isinstance(ended.error, _EXPECTED_ERRORS):
-            log.error("broker_call_raised", call=work.kind, error=repr(ended.error)[:200])
-        self._ends[work.kind](work.about, ended)
+            log.error("broker_call_raised", call=effect_tag.kind, error=repr(ended.error)[:200])
+        self._result_handlers[effect_tag.kind](effect_tag.about, ended)
 
     @handles(ListInFlight, urgent=True)
     def on_list(self, _: ListInFlight, sender: Address) -> None:

@@ -1,4 +1,8 @@
-"""Deletes the settled messages of a leased mailbox from the broker's log, in the background."""
+"""Deletes the settled messages of a leased mailbox from the broker's log, in the background.
+
+The mailbox's owner also stores a record of its delivery attempts and settled positions. If the
+broker undoes a deletion, that record keeps the restored message from being delivered again.
+"""
 
 import asyncio
 import zlib
@@ -62,13 +66,19 @@ class Owner(Protocol):
     @property
     def is_attached(self) -> bool: ...
 
-    def send_attempts(self) -> None: ...
+    def send_attempts(self) -> None:
+        """Write the record, without waiting for the broker."""
 
-    async def save_attempts(self) -> None: ...
+    async def save_attempts(self) -> None:
+        """Write the record, and wait until it is stored."""
 
 
 class Remover:
-    """`removers` are the running tasks of all the client's mailboxes. `on_end` follows each."""
+    """Purges one mailbox, in a task that runs while settled messages are left.
+
+    `removers` has those tasks for all of the client's mailboxes. `on_end` is called when this
+    mailbox's task has finished.
+    """
 
     def __init__(
         self, broker: MailboxLog, owner: Owner, removers: Tasks, on_end: Callable[[], None]
@@ -81,7 +91,7 @@ class Remover:
         self._task: asyncio.Task[None] | None = None
         self._every_s = REMOVE_EVERY_S if owner.mailbox.topic.endswith(f".{INBOX}") else 0.0
         self._remove_at = 0.0  # the earliest time of the next purge
-        self._is_hurried = False  # until all that is settled has been deleted
+        self._skips_interval = False  # until all that is settled has been deleted
         self._removal_due: asyncio.Future[None] | None = None
 
     def cancel(self) -> None:
@@ -101,8 +111,9 @@ class Remover:
             self._task = self._removers.start(self._remove_settled())
 
     def hurry(self) -> None:
+        """Purge now, without waiting for the next interval."""
         self._remove_at = 0.0
-        self._is_hurried = True
+        self._skips_interval = True
         if self._removal_due is not None and not self._removal_due.done():
             self._removal_due.set_result(None)
 
@@ -113,7 +124,7 @@ class Remover:
             await asyncio.wait({self._removal_due}, timeout=left_s)
         else:
             await asyncio.sleep(REMOVE_AFTER_S)
-        if self._every_s and not self._is_hurried:
+        if self._every_s and not self._skips_interval:
             rounds = min(1 + len(self._removers) // PURGES_A_ROUND, MOST_PURGE_ROUNDS)
             self._remove_at = _next_purge(self._owner.mailbox, loop.time(), rounds * self._every_s)
 
@@ -148,5 +159,5 @@ class Remover:
             if self._every_s and self._owner.order.settled:
                 await self._wait_for_removal()
         self._task = None
-        self._is_hurried = False
+        self._skips_interval = False
         self._on_end()

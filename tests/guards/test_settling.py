@@ -122,7 +122,7 @@ async def test_a_reply_is_kept_before_the_record_and_sent_after_it(desk, outcome
 @virtual
 async def test_a_turn_that_is_not_recorded_keeps_its_message_and_is_silent(desk, outcome, failing):
     desk.errors[failing] = [StoreUnavailable("no answer")] * 99
-    assert (await desk.settle(outcome), now()) == (Defer(settler.UNDECIDED), 30)
+    assert (await desk.settle(outcome), now()) == (Defer(settler.LEDGER_UNCONFIRMED), 30)
     desk.errors = {"record": [Fenced()]}
     with pytest.raises(Fenced):
         await desk.settle(outcome)

@@ -18,7 +18,7 @@ from crewlet.turns.outages.poison import (
     PoisonDetector,
 )
 from crewlet.turns.outages.provider_health import PROVIDER
-from crewlet.turns.settling.settler import CHOKES
+from crewlet.turns.settling.settler import MESSAGE_REJECTED
 from tests.inbound.inbound_bench import event
 from tests.turns.test_provider_health import AWAY, Provider, ProviderPipeline, with_provider
 
@@ -103,12 +103,12 @@ def test_a_rejected_message_gets_a_nak_and_does_not_hold_the_seat() -> None:
             await asyncio.sleep(wait_s * 1.1 + 0.1)
             assert await pipeline.run(event(f"good {wait_s}")) == Ack("done")
         for n in range(5):
-            assert await pipeline.run(event("M")) == Nak(f"{CHOKES}: HTTP 503")
+            assert await pipeline.run(event("M")) == Nak(f"{MESSAGE_REJECTED}: HTTP 503")
             assert pipeline.held == [] and pipeline.outages.holding("dev") is None
             await asyncio.sleep(1)
             await pipeline.run(event(f"good {n}"))
         (*_, ended, _) = await pipeline.completed()
-        assert ended.outcome == "nak" and ended.failed and CHOKES in ended.reason
+        assert ended.outcome == "nak" and ended.failed and MESSAGE_REJECTED in ended.reason
 
     with_provider(play)
 

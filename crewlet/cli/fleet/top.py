@@ -128,10 +128,10 @@ def _headers(snapshot: Mapping[str, Any]) -> tuple[str, str]:
     )
 
 
-def _render(snapshot: Mapping[str, Any], room: int) -> RenderableType:
+def _render(snapshot: Mapping[str, Any], width: int) -> RenderableType:
     from rich.console import Group
     from rich.text import Text
 
     head, seats = _headers(snapshot)
-    table = rich_table(snapshot["busiest"], BUSIEST, room)
+    table = rich_table(snapshot["busiest"], BUSIEST, width)
     return Group(Text(visible(head), style="bold"), Text(seats), Text(), table)

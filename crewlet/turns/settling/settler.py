@@ -72,8 +72,8 @@ from crewlet.turns.services import Services
 from crewlet.turns.settling.completion import CompletionRecorder
 from crewlet.turns.settling.suspend import TurnSuspender
 
-CHOKES: Final = "the provider rejects only this message"
-UNDECIDED: Final = "could not confirm that the ledger recorded the turn"
+MESSAGE_REJECTED: Final = "the provider rejects only this message"
+LEDGER_UNCONFIRMED: Final = "could not confirm that the ledger recorded the turn"
 
 log = structlog.get_logger(__name__)
 
@@ -132,7 +132,7 @@ class TurnSettler:
                 return settlement_of(outcome)
             case Stopped():
                 return await self._complete_stopped(attempt, outcome)
-        await self._got_through(attempt, outcome)
+        await self._note_provider_reached(attempt, outcome)
         match outcome:
             case Ack():
                 return settlement_of(await self._complete(attempt, outcome))
@@ -203,7 +203,7 @@ class TurnSettler:
             blame = outages.classify_failure(attempt.handle, handler, first.id)
         if blame == "message":
             await outages.provider_recovered(attempt.handle)
-            return settlement_of(nak(f"{CHOKES}: {outcome.reason}"))
+            return settlement_of(nak(f"{MESSAGE_REJECTED}: {outcome.reason}"))
         free = is_leased(first.delivery)  # only a leased mailbox can return a message for free
         outage = await outages.provider_failed(
             attempt.work.seat,
@@ -219,7 +219,7 @@ class TurnSettler:
             (FreeDefer if free else Defer)(outcome.reason, outage.wait_s), outcome_name
         )
 
-    async def _got_through(self, attempt: Attempt, outcome: Outcome) -> None:
+    async def _note_provider_reached(self, attempt: Attempt, outcome: Outcome) -> None:
         """End the seat's outage, if any, because the turn reached its provider.
 
         Unless the outcome is a nak, also note that the provider works. If another seat's message
@@ -273,9 +273,9 @@ class TurnSettler:
     def _reply(self, attempt: Attempt, outcome: Ack) -> str:
         """Return the text for a colleague that has asked this seat."""
         answer = outcome.answer or ""
-        if not (work := attempt.context.state.work):
+        if not (pushed := attempt.context.state.work):
             return answer
-        return reply_text(self._services.company(), attempt.turn.events[0].sender, answer, work)
+        return reply_text(self._services.company(), attempt.turn.events[0].sender, answer, pushed)
 
     async def _complete(
         self, attempt: Attempt, outcome: Ack, shown: Sequence[str] = (), *, stopped: bool = False
@@ -299,13 +299,13 @@ class TurnSettler:
         )
         inquiries = attempt.context.inquiries or self._inquiries_of_reply(attempt.work)
         if (completed := await self._completions.with_inquiries(own, inquiries)) is None:
-            return Defer(reason=UNDECIDED)
+            return Defer(reason=LEDGER_UNCONFIRMED)
         if (state.session is not None or state.work) and not stopped:
             goes_on = any(one.result is None for one in completed.inquiries)
             await self._run_end_hooks(attempt, outcome, goes_on=goes_on)
         notes = await self._completions.record(completed, attempt.work.partition.fence, shown)
         if notes is None:
-            return Defer(reason=UNDECIDED)
+            return Defer(reason=LEDGER_UNCONFIRMED)
         reached("after_complete_before_ack")
         attempt.inquiries[:] = completed.inquiries
         attempt.notes[:] = [*notes, *await self._completions.send(completed)]
@@ -346,7 +346,7 @@ class TurnSettler:
         inquiries = attempt.context.inquiries
         done = await self._give_up(attempt.work, turn_id, attempt.trace, guard, reason, inquiries)
         if done is None:
-            return settlement_of(Defer(reason=UNDECIDED))
+            return settlement_of(Defer(reason=LEDGER_UNCONFIRMED))
         attempt.inquiries[:] = done.inquiries
         attempt.notes.append(reason)
         return Settlement(Ack(), ABANDONED)
@@ -375,7 +375,7 @@ class TurnSettler:
         )
         await self._run_hooks(ending)
         if await self._give_up(work, turn_id, trace, "panic", reason, inquiries) is None:
-            return Defer(reason=UNDECIDED)
+            return Defer(reason=LEDGER_UNCONFIRMED)
         end = turn_events.broken(work, turn_id, trace, reason, self._clock.now())
         await self._services.queue.record(end)
         return Ack()

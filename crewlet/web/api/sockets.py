@@ -56,15 +56,16 @@ class Sockets:
         code = NORMAL
         reason = ""
 
-        async def end() -> None:
+        async def wait_for_login_end() -> None:
             nonlocal code, reason
+            # False means that this node can no longer check the login, so the client may retry.
             ended = await self._login.ended(grant)
             code, reason = (POLICY_VIOLATION, "unauthorized") if ended else (TRY_AGAIN_LATER, "")
 
         self._open += 1
         try:
             await socket.accept()
-            await until(self._stream(socket, query), end())
+            await until(self._stream(socket, query), wait_for_login_end())
         finally:
             self._open -= 1
         with suppress(RuntimeError, OSError, WebSocketDisconnect):  # closed already, or stalled

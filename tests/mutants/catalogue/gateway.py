@@ -41,7 +41,7 @@ def detach_drops_the_pull(patch: Patches) -> None:
 
     def forget(actor: Gateway, entry: Any) -> None:
         entry.releasing = True
-        actor._work("release", entry, _nothing())
+        actor._start_effect("release", entry, _nothing())
 
     patch.item(consumer._ALWAYS, signals.Detach, drop)
     patch.set(Gateway, "_release", forget)

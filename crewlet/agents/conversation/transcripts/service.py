@@ -92,11 +92,13 @@ class Transcripts:
         self._ended: dict[str, tuple[float, Transcript]] = {}  # by key, with when to pack each
         self._erasures: deque[tuple[float, Erasure]] = deque()
         self._tasks = Tasks()
-        self._running: set[str] = set()
+        self._running: set[str] = set()  # the names of the background tasks
         self._stopped = False
-        self._frozen: set[str] = set()
+        self._frozen: set[str] = set()  # the keys of the logs that are being erased
+        # By seat and conversation: the key of the frozen log that `lend` has refused it.
         self._awaited: dict[tuple[str, str], str] = {}
-        self._packing: list[str] = []
+        self._packing: list[str] = []  # the keys of the logs that are being packed
+        # By turn: the key of another conversation's log, from which that turn copies rows.
         self._lent: WeakKeyDictionary[NodeTurnContext, str] = WeakKeyDictionary()
 
     async def open(
@@ -120,7 +122,7 @@ class Transcripts:
         """Erase these packed rows after ERASE_AFTER_S."""
         due = self._clock.monotonic() + ERASE_AFTER_S
         self._erasures.extend((due, one) for one in erasures)
-        self._ensure("erase", self._erase_due)
+        self._start_unless_running("erase", self._erase_due)
 
     @property
     def backlog(self) -> int:
@@ -175,9 +177,9 @@ class Transcripts:
     def _pack_soon(self, transcript: Transcript) -> None:
         self._ended.pop(transcript.key, None)
         self._ended[transcript.key] = (self._clock.monotonic() + PACK_AFTER_S, transcript)
-        self._ensure("pack", self._pack_due)
+        self._start_unless_running("pack", self._pack_due)
 
-    def _ensure(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
+    def _start_unless_running(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
         """Run `work` in the background, unless the task of this name is running already."""
 
         async def run() -> None:

@@ -30,13 +30,13 @@ async def preview_of(host: Host, wanted: UndoRequest) -> UndoPreview:
     revert = await revert_of(host, wanted)
     spans = revert.spans.values()
     paths = {path for span in spans for path in await paths_of(revert.repository, span)}
-    later = await _later(revert, paths)
+    later = await _later_changes(revert, paths)
     files = [shown(path) for path in sorted(paths)]
     open_work = await _open_work(host, wanted, set(files))
     return replace(
         found,
         base=revert.base_name,
-        merges=tuple([await _merge(revert, one) for one in revert.merges]),
+        merges=tuple([await _describe_merge(revert, one) for one in revert.merges]),
         files=tuple(files[:MAX_LISTED]),
         file_count=len(files),
         later=tuple(later[:MAX_LISTED]),
@@ -49,23 +49,25 @@ async def preview_of(host: Host, wanted: UndoRequest) -> UndoPreview:
     )
 
 
-async def _merge(revert: Revert, merge: Merge) -> MergeToUndo:
+async def _describe_merge(revert: Revert, merge: Merge) -> MergeToUndo:
+    """List the commits that the merge has put on the base."""
     span = revert.spans[merge.commit]
     commits, count = await revert.repository.commits(span.before, span.after)
     if merge.commit != merge.record.head and merge.record.head in {one.id for one in commits}:
+        # A merge commit is left out, because the branch's own commits are in the list.
         commits, count = tuple(one for one in commits if one.id != merge.commit), count - 1
     named = tuple(Commit(one.id, one_line(one.subject, SUBJECT_CHARS)) for one in commits)
     return MergeToUndo(merge.commit, tuple(one.key for one in merge.items), named, count)
 
 
-async def _later(revert: Revert, paths: Collection[str]) -> list[LaterChange]:
+async def _later_changes(revert: Revert, paths: Collection[str]) -> list[LaterChange]:
     """Return the base's other changes of these files since the first merge, the newest first."""
-    first = revert.spans[revert.merges[-1].commit].after
-    if first == revert.base:
+    after_oldest = revert.spans[revert.merges[-1].commit].after
+    if after_oldest == revert.base:
         return []
     options = ("--first-parent", "--diff-merges=first-parent", "--no-renames", "--name-only", "-z")
-    span = ("--format=%x01%H %s", revert.base, f"^{first}", *only_paths(paths))
-    log = await revert.repository.git("log", "--no-show-signature", *options, *span)
+    selection = ("--format=%x01%H %s", revert.base, f"^{after_oldest}", *only_paths(paths))
+    log = await revert.repository.git("log", "--no-show-signature", *options, *selection)
     own = {one.commit for one in revert.merges}
     for change in revert.spans.values():  # a rebase has put several commits on the base
         own |= {one.id for one in (await revert.repository.commits(change.before, change.after))[0]}

@@ -85,27 +85,30 @@ async def consent_from(
 ) -> Consent:
     """Like `read_consent`. It loads the texts of the instructions and of `most` objections.
 
-    If the agent has yet to be told an instruction whose text is lost, a person must decide.
+    The instructions are objections from elsewhere that no longer hold the work back, but that the
+    agent must be told. If the text of one is lost before that, a person must decide.
     """
     consent = consent_of(await LineageReader(reads, landing).read())
-    # One act may be found twice. A reply that a run has handed back comes with a second id.
+    # One act may be found twice.
     objections = [*{one.id: one for one in consent.objections}.values()]
     quoted = {
         one.id: await _with_text(reads.host, landing, one)
         for one in latest_per_author(objections, most)
     }
     objections = [quoted.get(one.id, one) for one in objections]
-    known_first = sorted(objections, key=lambda one: one.id in landing.act_shown_at)
-    once = {
+    # A reply that a run has handed back comes again with a second id, so duplicates are also found
+    # by author, time and text. The last one wins: the one that a person was already shown, if any.
+    shown_last = sorted(objections, key=lambda one: one.id in landing.act_shown_at)
+    id_by_content = {
         (one.author_and_location, one.at, one.field or one.text or one.id): one.id
-        for one in known_first
+        for one in shown_last
     }
-    ids = {*once.values(), *(one.id for one in objections if not one.event_id)}
+    kept_ids = {*id_by_content.values(), *(one.id for one in objections if not one.event_id)}
     instructions = [await _with_text(reads.host, landing, one) for one in consent.instructions]
     lost = [one for one in instructions if not one.text and one.at > landing.instructed_until]
     return replace(
         consent,
-        objections=tuple(one for one in objections if one.id in ids),
+        objections=tuple(one for one in objections if one.id in kept_ids),
         instructions=tuple(instructions),
         why_needs_person=consent.why_needs_person
         or _describe_gap(f"what {one.by} wrote {one.where}" for one in lost),

@@ -41,6 +41,7 @@ def held_for_review(landing: Landing, input: Passed) -> Landing | None:
     if landing.state == "waiting" and landing.check is not None:  # a person is deciding already
         return with_verdict(landing, check_result.with_obstacle(landing.check.obstacle))
     if not landing.claimed_states:
+        # The reviewer is asked on an item that the agent has finished. Without one, ask a person.
         return with_lasting_request(
             landing, check_result.with_obstacle(sentences.reviews_only_items(input.reviewer))
         )
@@ -49,7 +50,7 @@ def held_for_review(landing: Landing, input: Passed) -> Landing | None:
         landing = _ask_reviewer(landing, input.reviewer)
     elif review.verdict == "yes":
         return None
-    elif review.verdict:
+    elif review.verdict:  # not accepted, and not sent back either: a person decides
         return with_lasting_request(landing, check_result)
     return with_verdict(
         landing, check_result.with_obstacle(f"Not merged: it waits for {landing.waits_for}.")

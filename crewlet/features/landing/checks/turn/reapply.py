@@ -35,7 +35,8 @@ async def reapply(
 ) -> None:
     """Tell the turn of its item's undo, and give the assignee of an open item that work again.
 
-    Raises as `LandingController` and `Repository`.
+    The note for the agent goes into `state.taken_out`. Raises as `LandingController` and
+    `Repository`.
     """
     if not item.undone:
         return
@@ -72,27 +73,31 @@ class _Reapplier:
         self._author = author
 
     async def run(self, merges: list[Merge], undone: Undone) -> str:
-        """Push the work to the branch, unless it has begun anew since. Return what to tell."""
+        """Push a commit that makes the undone changes again. Return a note for the agent.
+
+        Nothing is pushed if the branch has new work on top of the revert, or if the base has the
+        changes again.
+        """
         repository, landing = self._repository, self._landing
         base_name = landing.base or merges[-1].landing.base
         refs = await repository.fetch(base_name, landing.branch)
         base, tip = refs.get(HEADS + base_name, ""), refs.get(HEADS + landing.branch, "")
         merges = (await newest_first(repository, base, merges))[::-1] if base else []
-        spans = [span for one in merges if (span := await change_of(repository, one, base))]
-        if not spans or len(spans) < len(merges):
+        changes = [span for one in merges if (span := await change_of(repository, one, base))]
+        if not changes or len(changes) < len(merges):  # the commits of a merge are gone
             return sentences.NOT_REAPPLIED
         work = MergedWork(repository.clone.path, merges[-1].record, base)
         has_later_work = bool(tip and await work.later_commits(tip))
         has_undo = has_later_work and await repository.has(undone.commit)
         if has_undo and await repository.contains(tip, undone.commit):
             return sentences.REAPPLIED_BEFORE
-        result = await applied(repository, base, spans)
+        result = await applied(repository, base, changes)
         if result.tree == await tree_of(repository, base):
             return f"{base_name} has that change again."
         message = _message(merges)
         commit = head = await commit_as(repository, self._author, result.tree, [base], message)
         if has_later_work and not (head := await self._with_later_work(work, tip, commit)):
-            return f"{sentences.NOT_REAPPLIED} {sentences.where_undone(spans)}"
+            return f"{sentences.NOT_REAPPLIED} {sentences.where_undone(changes)}"
         await self._controller.apply(landing, inputs.Reapplied(commit))
         await self._controller.check_fence()
         await repository.push(landing.branch, tip, head)
