@@ -14,9 +14,9 @@ from actors.delivery import Mailbox
 _HANDLE: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 _SEGMENT: Final = re.compile(r"[^\s.*>\x00-\x20\x7f-\x9f\ud800-\udfff]+")
 _SUBJECT: Final = re.compile(rf"{_SEGMENT.pattern}(?:\.{_SEGMENT.pattern})*")
-_REWRITTEN: Final = re.compile(r"[\s*>\x00-\x20\x7f-\x9f\ud800-\udfff]")
-_BOXES: Final = ("inbox", "control", "reflect")
-_PLAIN_ID: Final = re.compile(r"[A-Za-z0-9_:/-]{1,128}")
+_FORBIDDEN_CHAR: Final = re.compile(r"[\s*>\x00-\x20\x7f-\x9f\ud800-\udfff]")
+_SEAT_MAILBOXES: Final = ("inbox", "control", "reflect")
+_UNHASHED_ID: Final = re.compile(r"[A-Za-z0-9_:/-]{1,128}")
 _NAMESPACE: Final = re.compile(r"[a-z0-9_]+")
 
 ALL: Final = "crewlet.>"
@@ -151,12 +151,12 @@ def state_record(domain: str, kind: str, id: str) -> str:
 
 def derived_record(domain: str, *ids: str) -> str:
     """The subject of one row of a derived log. An id that is no plain segment is hashed."""
-    return _checked(".".join((_state(domain), *map(_plain, ids))))
+    return _checked(".".join((_state(domain), *map(_id_segment, ids))))
 
 
-def _plain(id: str) -> str:
+def _id_segment(id: str) -> str:
     """Return an id as one subject segment: itself if it is short and simple, else its digest."""
-    if _PLAIN_ID.fullmatch(id) is None:
+    if _UNHASHED_ID.fullmatch(id) is None:
         return "~" + hashlib.sha256(id.encode(errors="surrogatepass")).hexdigest()
     return id
 
@@ -214,11 +214,11 @@ def dead_letter(mailbox: Mailbox) -> str:
     the mailbox; the readable part before it is truncated to fit the subject limit.
     """
     head = ".".join(
-        _REWRITTEN.sub("_", segment) or "_"
+        _FORBIDDEN_CHAR.sub("_", segment) or "_"
         for segment in f"{mailbox.topic}.{mailbox.group}".removeprefix("crewlet.").split(".")
     )
-    room = MAX_SUBJECT_BYTES - len("dlq.crewlet..") - DIGEST_LENGTH
-    head = head.encode()[:room].decode(errors="ignore").rstrip(".")
+    max_head_bytes = MAX_SUBJECT_BYTES - len("dlq.crewlet..") - DIGEST_LENGTH
+    head = head.encode()[:max_head_bytes].decode(errors="ignore").rstrip(".")
     return _checked(f"dlq.crewlet.{head}.{digest(mailbox)}")
 
 
@@ -275,8 +275,12 @@ def namespace_of_pattern(pattern: str) -> str:
 def handle_of(topic: str) -> str | None:
     """Return the handle in an inbox, control or reflect topic; None for any other topic."""
     segments = topic.split(".")
-    ours = len(segments) == 4 and segments[:2] == ["crewlet", "agent"] and segments[3] in _BOXES
-    return segments[2] if ours and is_handle(segments[2]) else None
+    is_seat_topic = (
+        len(segments) == 4
+        and segments[:2] == ["crewlet", "agent"]
+        and segments[3] in _SEAT_MAILBOXES
+    )
+    return segments[2] if is_seat_topic and is_handle(segments[2]) else None
 
 
 def _agent(handle: str, box: str) -> str:

@@ -7,8 +7,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
-from actors.admin import unix_socket as binding
-from actors.admin import unix_socket as peer
+from actors.admin import unix_socket
 from actors.admin.connection import Connection, Service, log
 from actors.admin.protocol import MAX_REQUEST_BYTES, AnyVerb, Failure
 from actors.admin.unix_socket import AlreadyServed, socket_path
@@ -56,8 +55,8 @@ class Endpoint:
         """Bind and serve. Raises AlreadyServed or UnsafeFolder without leaving a socket."""
         self._data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         path = socket_path(self._data_dir)
-        bound = binding.bind(path)
-        self._path, self._identity = path, binding.identity(path)
+        bound = unix_socket.bind(path)
+        self._path, self._identity = path, unix_socket.identity(path)
         self._server = await asyncio.start_unix_server(
             self._serve, sock=bound, limit=MAX_REQUEST_BYTES, backlog=MAX_CONNECTIONS
         )
@@ -86,14 +85,14 @@ class Endpoint:
         """Delete the socket's file, unless another endpoint has replaced it."""
         path = self._path
         self._path = None
-        if path is not None and binding.identity(path) == self._identity:
+        if path is not None and unix_socket.identity(path) == self._identity:
             path.unlink(missing_ok=True)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
         client = writer.get_extra_info("socket")
-        caller = binding.caller(_peer_uid(client), _peer_pid(client))
+        caller = unix_socket.caller(_peer_uid(client), _peer_pid(client))
         connection = Connection(reader, writer, self._service, caller)
         self._running[task] = connection
         try:
@@ -124,7 +123,7 @@ class Endpoint:
 def _peer_uid(connection: socket.socket) -> int:
     """Return the client's uid, or -1 if the kernel does not report it."""
     try:
-        return peer.uid_of(connection)
+        return unix_socket.uid_of(connection)
     except OSError:
         return -1
 
@@ -132,6 +131,6 @@ def _peer_uid(connection: socket.socket) -> int:
 def _peer_pid(connection: socket.socket) -> int:
     """Return the client's pid, or 0 if the kernel does not report it."""
     try:
-        return peer.pid_of(connection)
+        return unix_socket.pid_of(connection)
     except OSError:
         return 0

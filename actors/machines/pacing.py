@@ -74,13 +74,13 @@ class DrainPacer:
     def __init__(self) -> None:
         self._limit = AdaptiveLimit(QUICK_HANDOFF_S)
         self._waiting: dict[str, GiveUp] = {}
-        self._ending: dict[str, float] = {}  # seats that are being released, and since when
-        self._free: dict[str, float] = {}  # released seats without a new owner, and since when
+        self._releasing: dict[str, float] = {}  # seats that are being released, and since when
+        self._unowned: dict[str, float] = {}  # released seats without a new owner, and since when
 
     @property
     def idle(self) -> bool:
         """True if no seat is waiting or being handed off."""
-        return not (self._waiting or self._ending or self._free)
+        return not (self._waiting or self._releasing or self._unowned)
 
     def plan(self, seats: Sequence[GiveUp]) -> None:
         """Replace the waiting seats. They are released in this order."""
@@ -89,9 +89,9 @@ class DrainPacer:
     def due(self, now: float) -> list[GiveUp]:
         """Return the seats to release now, and count them as being released."""
         self._expire(now)
-        room = self._limit.size - len(self._ending) - len(self._free)
-        found = [self._waiting.pop(handle) for handle in list(self._waiting)[: max(0, room)]]
-        self._ending |= {seat.handle: now for seat in found}
+        free_slots = self._limit.size - len(self._releasing) - len(self._unowned)
+        found = [self._waiting.pop(handle) for handle in list(self._waiting)[: max(0, free_slots)]]
+        self._releasing |= {seat.handle: now for seat in found}
         return found
 
     def at_once(self, handle: str, now: float) -> GiveUp | None:
@@ -99,18 +99,18 @@ class DrainPacer:
         waiting."""
         seat = self._waiting.pop(handle, None)
         if seat is not None:
-            self._ending[handle] = now
+            self._releasing[handle] = now
         return seat
 
     def released(self, handle: str, now: float) -> None:
         """Record that the seat is free."""
-        if self._ending.pop(handle, None) is not None:
-            self._free[handle] = now
+        if self._releasing.pop(handle, None) is not None:
+            self._unowned[handle] = now
 
     def taken(self, handle: str, now: float) -> None:
         """Record that a node has acquired the seat."""
-        self._ending.pop(handle, None)
-        since = self._free.pop(handle, None)
+        self._releasing.pop(handle, None)
+        since = self._unowned.pop(handle, None)
         if since is not None:
             self._limit.done(now - since)
 
@@ -118,16 +118,16 @@ class DrainPacer:
         """Return the time at which a timeout next frees a slot; infinity if no seat waits."""
         if not self._waiting:
             return float("inf")
-        ends = (since + RELEASE_WAIT_S for since in self._ending.values())
-        late = (since + ACQUIRE_WAIT_S for since in self._free.values())
+        ends = (since + RELEASE_WAIT_S for since in self._releasing.values())
+        late = (since + ACQUIRE_WAIT_S for since in self._unowned.values())
         return min((*ends, *late), default=float("-inf"))
 
     def _expire(self, now: float) -> None:
         """Stop counting the seats that have timed out."""
-        self._ending = {
-            h: since for h, since in self._ending.items() if now - since < RELEASE_WAIT_S
+        self._releasing = {
+            h: since for h, since in self._releasing.items() if now - since < RELEASE_WAIT_S
         }
-        late = [handle for handle, since in self._free.items() if now - since >= ACQUIRE_WAIT_S]
+        late = [handle for handle, since in self._unowned.items() if now - since >= ACQUIRE_WAIT_S]
         for handle in late:
-            del self._free[handle]
+            del self._unowned[handle]
             self._limit.close()

@@ -29,6 +29,8 @@ from crewlet.storage.event_store.custody_staging import Staging
 from crewlet.storage.event_store.store import EventStore
 
 AT_ONCE: Final = 4
+"""The most batches in one fetch."""
+
 FETCH_S: Final = 5.0
 RETRY_S: Final = 2.0
 STOP_S: Final = 3.0
@@ -51,7 +53,7 @@ class Custody:
         self._node = node_id
         self._staging = staging
         self._owners = owners
-        self._record = record
+        self._event_store = record
 
     async def take(self, batch: Batch, body: bytes) -> None:
         """When this returns, the batch is on its owner's disk and may be acknowledged."""
@@ -70,7 +72,7 @@ class Custody:
     async def _resolve(self, batch: Batch) -> None:
         """Claim a staged batch, insert it if this node is its owner, and remove it from staging."""
         if (await OWNERS.claim(self._owners, batch.id, self._node)).value == self._node:
-            await self._record.insert([bytes(event) for event in batch.events])
+            await self._event_store.insert([bytes(event) for event in batch.events])
         await self._staging.remove(batch.id)
 
 
@@ -88,9 +90,9 @@ class CustodyReader:
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
-        await _until_done(self._custody.recover)
+        await _retry_until_done(self._custody.recover)
         while True:
-            await _until_done(self._read)
+            await _retry_until_done(self._read)
 
     async def release(self) -> None:
         """Return a fetch in progress to the mailbox, after `run` has ended."""
@@ -120,7 +122,7 @@ class CustodyReader:
             await self._broker.settle([(delivery, Dead("not a batch of events"))])
             return
         # Retried here, not by the broker: a full disk would use up the batch's deliveries.
-        await _until_done(partial(self._custody.take, batch, delivery.body))
+        await _retry_until_done(partial(self._custody.take, batch, delivery.body))
         await self._broker.settle([(delivery, Done())])
 
     async def _requeue_overdue(self) -> None:
@@ -145,7 +147,7 @@ def read_batch(body: bytes) -> Batch | None:
     return batch if _ID.fullmatch(batch.id) else None
 
 
-async def _until_done(step: Callable[[], Awaitable[None]]) -> None:
+async def _retry_until_done(step: Callable[[], Awaitable[None]]) -> None:
     """Repeat a step until it succeeds. An error is logged only if its type is new."""
     reported = ""
     while True:

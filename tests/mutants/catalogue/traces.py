@@ -31,7 +31,7 @@ def unclaimed_batch(patch: Patches) -> None:
     """Every node that receives a batch inserts it, so a repeated batch is counted twice."""
 
     async def always(self: Custody, batch: Any) -> None:
-        await self._record.insert([bytes(event) for event in batch.events])
+        await self._event_store.insert([bytes(event) for event in batch.events])
         await self._staging.remove(batch.id)
 
     patch.set(Custody, "_resolve", always)

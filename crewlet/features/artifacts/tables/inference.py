@@ -14,7 +14,10 @@ from crewlet.features.artifacts.tables.spelling import DAY_ORDERS, MARKS, DayOrd
 from crewlet.storage.statelog.domain import Rejected
 
 _MAY_BE_LIST: Final = re.compile(r"[^,]*|\d+,(0|[1-9]\d*)")
-"""Unlike `1,05`, `-2,3` or `1.234,5`, such a cell does not show that it is one number."""
+"""A cell without a comma, or one like `2,3`, which may be a list of two whole numbers.
+
+`1,05`, `-2,3` and `1.234,5` do not match: they are taken as one number with a decimal comma.
+"""
 
 
 def agreed[T](possible: Sequence[Sequence[T]]) -> T | None:
@@ -62,7 +65,8 @@ class Column:
         """Whether the cells are numbers only with a decimal comma, which they do not prove."""
         if self.marks != [","] or self.stated or not all(map(_MAY_BE_LIST.fullmatch, self.texts)):
             return False
-        # A spreadsheet saves with semicolons where the comma is the decimal mark.
+        # Semicolons between cells suggest decimal commas. So in such a file, at least half of the
+        # cells must lack a comma before the others count as lists. Elsewhere one is enough.
         whole = sum("," not in text for text in self._values)
         return 2 * whole >= len(self._values) if delimiter == ";" else whole > 0
 
@@ -92,9 +96,9 @@ class Column:
             doubt = f"{name!r} is text, because {marked[0]!r} may not be a number"
             return [f"{doubt}; if it is, give the column the type `number`"]
         sample = list(self.texts)[:200]
-        odd = [text for text in sample if not spelling.any_typed([text])]
-        why = [f"{name!r} is text, because of cells such as {text[:40]!r}" for text in odd[:1]]
-        return why if 2 * len(odd) <= len(sample) else []
+        untyped = [text for text in sample if not spelling.any_typed([text])]
+        why = [f"{name!r} is text, because of cells such as {text[:40]!r}" for text in untyped[:1]]
+        return why if 2 * len(untyped) <= len(sample) else []
 
     def reader(
         self, kind: Kind, mark: Mark | None, order: DayOrder | None
@@ -108,19 +112,21 @@ class Column:
         def read(cell: str) -> Cell:
             if not (text := cell.strip()) or spelling.is_gap(text):
                 return None
-            ways: list[Cell]
+            candidates: list[Cell]
             if kind == "boolean":
-                ways = [spelling.truth(text, lenient=True)]
+                candidates = [spelling.truth(text, lenient=True)]
                 option = ""
             elif kind == "date":
-                ways = [
+                candidates = [
                     spelling.day(text, one) for one in _candidates(self.orders, order, DAY_ORDERS)
                 ]
                 option = "--dates dmy or --dates mdy"
             else:
-                ways = [spelling.number(text, one) for one in _candidates(self.marks, mark, MARKS)]
+                candidates = [
+                    spelling.number(text, one) for one in _candidates(self.marks, mark, MARKS)
+                ]
                 option = "--decimal . or --decimal ,"
-            found = list(dict.fromkeys(one for one in ways if one is not None))
+            found = list(dict.fromkeys(one for one in candidates if one is not None))
             if len(found) > 1:
                 why = f"{text!r} may be {found[0]} or {found[1]}; give {option}"
                 raise Rejected("bad_file", why)

@@ -162,9 +162,9 @@ class RetentionVerbs:
         if args.size < MIN_CAPACITY:
             raise Refused("too_small", f"a log needs at least {MIN_CAPACITY >> 20} MiB", EXIT_USAGE)
         state = await logs.state(domain.stream)
-        room = writes.ceiling(args.size, domain.max_record_bytes) - state.bytes
+        spare_bytes = writes.ceiling(args.size, domain.max_record_bytes) - state.bytes
         # JetStream drops the oldest records of a stream that is made smaller than its content.
-        if args.size < state.max_bytes and room < 0:
+        if args.size < state.max_bytes and spare_bytes < 0:
             raise Refused(
                 "too_small",
                 f"the log holds {state.bytes:,} bytes, and needs a reserve above them; choose a "
@@ -293,7 +293,7 @@ class RetentionVerbs:
             position=at.position,
             identity=at.identity,
             until=moment(at.at_us) if at.seq else None,
-            # A finding: the copy does not fit the log.
+            # `finding` is set if the error is that the copy does not match the log.
             fault=progress.error if progress.finding else "",
         )
 

@@ -40,9 +40,9 @@ class Link:
         return not self.incarnation.alive or ("cut", self.node) in self.world.active
 
     async def call[T](
-        self, act: Callable[[], T], silence: type[CrewletError], within_s: float = TIMEOUT_S
+        self, act: Callable[[], T], timeout_error: type[CrewletError], within_s: float = TIMEOUT_S
     ) -> T:
-        """Run `act` at the broker. If no answer arrives, raise `silence` after `within_s`.
+        """Run `act` at the broker. If no answer arrives, raise `timeout_error` after `within_s`.
 
         `act` may have run even then: its answer can be lost (`lost_ack`), or the request can arrive
         late (`late_request`).
@@ -71,12 +71,12 @@ class Link:
                     if self.incarnation.alive:
                         return result
         await sleep(within_s)
-        raise silence(f"no answer within {within_s:g} s")
+        raise timeout_error(f"no answer within {within_s:g} s")
 
     def _draw_fault(self) -> str:
         """Draw the fault that hits one request. Return its name, or "" for no fault."""
         world = self.world
-        roll = 1.0 if world.calm else world.random.random()
+        roll = 1.0 if world.calm else world.random.random()  # `calm`: faults have ended
         for name, chance in world.plan.chances.items():
             if (roll := roll - chance) < 0:
                 world.note(f"fault.{name}", self.node)
@@ -112,6 +112,7 @@ class FaultyLogs:
         within_s: float = 5.0,
     ) -> Appended:
         world = self._world
+        # In a `careless` plan, the broker ignores the sequence that a writer expects.
         expect = None if world.plan.careless else expect
 
         def store() -> Appended:

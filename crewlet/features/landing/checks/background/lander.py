@@ -108,7 +108,8 @@ class Lander:
 
     async def _watch_bases(self, merges: MergesByHand, leftovers: LeftoverFinder) -> None:
         """Look for work that a person has merged by hand, and for work that was left over."""
-        if self._has_watched:  # not at the start, when the lander may have a merge to end
+        # The first call skips this, because the lander may still have to finish a merge of its own.
+        if self._has_watched:
             with self._logging_errors(), suppress(Fenced):  # the lander is about to be stopped
                 await merges.record_merges()
         self._has_watched = True
@@ -200,9 +201,8 @@ class Lander:
         """Apply the moves of its items back to `todo` or `doing`, except a running turn's own."""
         if landing.moves:
             async with self._controller.locked(landing) as apply:
-                landing = await apply(
-                    None
-                )  # a turn may have claimed it again since the round began
+                # Get the current landing: a turn may have claimed it since the round began.
+                landing = await apply(None)
                 for move in () if is_in_turn(self._controller, landing) else landing.moves:
                     landing = await apply(inputs.MovedBack(move))
         return await apply_moves_back(self._controller, landing)

@@ -72,22 +72,22 @@ async def briefing(host: Host, turn: Turn) -> FeatureBriefing:
     if (
         landing is None
         or landing.head != state_of(turn).reviews
-        or (opinion := landing.open_review) is None
+        or (review := landing.open_review) is None
     ):
         return FeatureBriefing()
-    item = await TrackerReader(host, exact=False).item(opinion.key)
-    if (question := _question(opinion, item.comments)) is None or question.answered_in:
+    item = await TrackerReader(host, exact=False).item(review.key)
+    if (question := _question(review, item.comments)) is None or question.answered_in:
         return FeatureBriefing()
     repository = await workspaces_of(turn).repository(job_of(turn).spec)
     diff = await diff_of(repository, landing.work.start, landing.head, binary=False)
-    room = MAX_DIFF_CHARS
+    chars_left = MAX_DIFF_CHARS
     patches: dict[str, str] = {}
     # The smallest patches get their share first, so that a huge one cannot crowd them out.
     for file in sorted(diff.files, key=lambda one: len(one.patch)):
-        share = room // (len(diff.files) - len(patches))
+        share = chars_left // (len(diff.files) - len(patches))
         patches[file.path] = cut(file.patch.decode(errors="replace"), share)
-        room -= min(share, len(patches[file.path]))
-    facts = await replaced_texts(host.state_logs, opinion.key)
+        chars_left -= min(share, len(patches[file.path]))
+    facts = await replaced_texts(host.state_logs, review.key)
     facts += [
         f"The answer of {landing.seat}:\n{landing.answer}\n",
         f"The diff from {diff.start[:7]}:",
@@ -96,7 +96,7 @@ async def briefing(host: Host, turn: Turn) -> FeatureBriefing:
     if diff.more_files:
         facts.append(f"[{diff.more_files} more files are not shown]")
     return FeatureBriefing(
-        sentences.for_reviewer(landing, opinion, question.number), "\n".join(facts)
+        sentences.for_reviewer(landing, review, question.number), "\n".join(facts)
     )
 
 
@@ -138,10 +138,12 @@ def verdict_in(comments: Sequence[CommentView], review: AgentReview) -> AgentRev
     return replace(review, verdict="yes" if is_yes else "no", by=answer.by, reason=reason)
 
 
-def _question(opinion: AgentReview, comments: Sequence[CommentView]) -> CommentView | None:
-    """Return the latest comment that asks for a review of this opinion's commit."""
-    review = (one for one in reversed(comments) if reviews.is_review(one))
-    return next((one for one in review if one.options == reviews.options_for(opinion.commit)), None)
+def _question(review: AgentReview, comments: Sequence[CommentView]) -> CommentView | None:
+    """Return the latest comment that asks for a review of the commit `review.commit`."""
+    questions = (one for one in reversed(comments) if reviews.is_review(one))
+    return next(
+        (one for one in questions if one.options == reviews.options_for(review.commit)), None
+    )
 
 
 async def _is_overdue(host: Host, landing: Landing, reviewer: str) -> bool:
@@ -180,9 +182,9 @@ def _why_needless(item: Detail, seat: str, number: str, only_follows: bool) -> s
     """Return why the notification of the comment `number` needs no turn of `seat`, or ''."""
     if number in reviews.for_the_node(item.comments):
         return "the node acts on a review, and wakes the author after a no"
-    review = [one for one in item.comments if reviews.is_review(one) and one.ask == seat]
-    if any(str(one.number) == number and one.answered_in for one in review):
+    questions = [one for one in item.comments if reviews.is_review(one) and one.ask == seat]
+    if any(str(one.number) == number and one.answered_in for one in questions):
         return "the review is over"
-    if review and only_follows and item.assignee != seat:
+    if questions and only_follows and item.assignee != seat:
         return "a reviewer is woken only when it is addressed"
     return ""

@@ -46,12 +46,13 @@ class EditFinder:
             await self._copy_description_edit(link.description)
 
     async def _copy_issue_edit(self, link: ForgeLink) -> None:
-        """Copy the new text of a writer's issue.
+        """Copy the issue's new text, if its author has write access to the repository.
 
-        The forge does not name the editor, and only for a writer's issue must that be a writer too.
+        The forge does not name the editor. Only the author and people with write access can edit
+        an issue, so with such an author the editor is sure to have write access too.
         """
         context = self._context
-        # The list may be older than the link.
+        # Read the issue again: the poll's copy may be older than the digest stored in `link`.
         issue = await context.forge.issue(self._thread.number)
         await context.host.disabled.confirm()
         if await context.people.access_of(author_of(issue)) != "writer":
@@ -67,7 +68,8 @@ class EditFinder:
         context, number = self._context, self._thread.number
         if known.digest == issues.digest_of_body(fields.text(self._thread.issue, "body")):
             return
-        if not (pull := await context.forge.issue(number)):  # the list may be older than the link
+        # Read the pull request again: the poll's copy may be older than the `known` digest.
+        if not (pull := await context.forge.issue(number)):
             return
         new = PostDigest(
             issues.digest_of_body(fields.text(pull, "body")), seconds(pull, "updated_at")
@@ -101,14 +103,14 @@ class EditFinder:
         """Note each approval in a comment that no longer stands as it was written."""
         context, number = self._context, self._thread.number
         link = await context.links.of_item(self._item.id)
-        lost = _edited_or_deleted(
+        changed = _edited_or_deleted(
             [one for one in link.approval_comments if one.number == number], self._thread.history
         )
-        if not lost:
+        if not changed:
             return
         # Another reader may have copied the approval after this thread was read.
-        lost = _edited_or_deleted(lost, await context.history(number))
-        for approval in lost:
+        changed = _edited_or_deleted(changed, await context.history(number))
+        for approval in changed:
             act = Act(
                 effect="words",
                 by=approval.by,
@@ -121,7 +123,9 @@ class EditFinder:
             self._item.id,
             lambda link: replace(
                 link,
-                approval_comments=tuple(one for one in link.approval_comments if one not in lost),
+                approval_comments=tuple(
+                    one for one in link.approval_comments if one not in changed
+                ),
             ),
         )
 
@@ -143,5 +147,5 @@ class EditFinder:
 def _edited_or_deleted(
     approvals: list[ApprovalComment], history: list[Delivery]
 ) -> list[ApprovalComment]:
-    standing = {(id, one.digest) for id, one in digests_of(history).items()} if approvals else set()
-    return [one for one in approvals if (one.post, one.digest) not in standing]
+    current = {(id, one.digest) for id, one in digests_of(history).items()} if approvals else set()
+    return [one for one in approvals if (one.post, one.digest) not in current]

@@ -59,7 +59,7 @@ class OpenPullDriver:
     # -- reading ------------------------------------------------------------------------
 
     async def _read(self) -> Due:
-        """Read the pull request, update its landing, and return the step that is due."""
+        """Read the pull request, store the result in `visit.landing`, and return the due step."""
         visit = self._visit
         await visit.apply()
         if visit.pull.state != "open":
@@ -79,16 +79,16 @@ class OpenPullDriver:
         if pull_request.state != "open":
             await self._end(pull_request)
             return ""
-        is_judged = needs_full_read(visit.landing) and not visit.is_in_turn
+        should_judge = needs_full_read(visit.landing) and not visit.is_in_turn
         await presenting.follow_title(visit, pull_request)
-        if is_judged:
+        if should_judge:
             linked_items = await visit.linked_items()
             snapshot = await self._judge(pull_request, exact=False)
             must_leave_now = not must_leave and queue.must_leave(visit.landing, snapshot)
             if must_leave_now and await queueing.leave_forges_queue(visit):
                 snapshot = await self._judge(pull_request, exact=False)
             await reviewers.request_review(visit, snapshot, linked_items)
-        return visit.pull.due if is_judged else ""
+        return visit.pull.due if should_judge else ""
 
     async def _judge(self, pull_request: PullRequest, *, exact: bool) -> pull_inputs.PullSnapshot:
         """Read CI, reviews and items, and apply the rules. Return what was read.

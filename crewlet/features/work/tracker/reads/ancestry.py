@@ -198,7 +198,7 @@ def _ancestries(tables: Tables, args: Names) -> Ancestry:
 def _ancestry_of(tables: Tables, items: list[Item]) -> Ancestry:
     found: dict[str, TracedItem] = {}
     parts = _Parts(tables)
-    for item in items:  # it grows
+    for item in items:  # the loop appends each item's goals, and so visits them too
         if item.id not in found:
             found[item.id] = traced = _read_item(tables, item, parts)
             items += (by_id(tables, one.goal) for one in traced.goals if one.goal not in found)
@@ -251,7 +251,7 @@ class _Parts:
         if self._since is None or goal.opened < self._since:
             self._find_moved(goal.opened)
         ids = [goal.id]
-        for parent in ids:  # it grows
+        for parent in ids:  # the loop appends each item's parts, and so visits them too
             below = self._tables.all(
                 "SELECT id FROM item WHERE parent = ? AND parent != ''", (parent,)
             )
@@ -259,7 +259,10 @@ class _Parts:
         return (self._part(by_id(self._tables, id)) for id in sorted(ids[1:]))
 
     def _find_moved(self, since: int) -> None:
-        """No index has these changes, so one scan serves all goals that were filed since."""
+        """Find the parts that agents have moved away from their goals after the position `since`.
+
+        No index has these changes, so one scan serves all goals that were filed since then.
+        """
         self._since, self._moved = since, defaultdict(list)
         for goal, part in self._tables.all(
             "SELECT item_key.item, item.id FROM history CROSS JOIN item_key ON item_key.key = old"
