@@ -14,7 +14,7 @@ from crewlet.turns.build import charge_of, turn_event
 from crewlet.turns.contract.attempt_state import AttemptState
 from crewlet.turns.contract.outcomes import Unusable
 from crewlet.turns.contract.turn import Abandon, Ack, Conversation, Nak, SeatView, Suspend, Turn
-from crewlet.turns.messages.constituent import whatever_of
+from crewlet.turns.messages.constituent import lenient_constituent_of
 
 
 class Ending(Struct, frozen=True, kw_only=True):
@@ -42,7 +42,7 @@ class Ending(Struct, frozen=True, kw_only=True):
 
 def bare_turn(handle: str, turn_id: str, events: Sequence[Event]) -> Turn:
     """Stand in for a turn that could not be built, or whose process has died. It cannot be run."""
-    constituents = [whatever_of(event) for event in events]
+    constituents = [lenient_constituent_of(event) for event in events]
     return Turn(
         turn_id=turn_id,
         seat=SeatView(handle=handle, name=handle, unit="", goal=""),

@@ -28,7 +28,7 @@ from crewlet.turns.guard_events import trigger_skipped
 from crewlet.turns.hooks import Outbox
 from crewlet.turns.ledger.store import Ledger, LedgerRow, message_key, resumed_key
 from crewlet.turns.messages.coalesce import Trigger, coalesce
-from crewlet.turns.messages.constituent import whatever_of
+from crewlet.turns.messages.constituent import lenient_constituent_of
 from crewlet.turns.pending import HoldControl, PendingTurn
 from crewlet.turns.runs.events import woken_task
 from crewlet.turns.runs.runs import Runs
@@ -300,4 +300,4 @@ def source_key(event: Event) -> str:
         return message_key(found.occurrence)
     if event.type != types.EXTERNAL_NOTIFICATION and "occurrence" not in event.body:
         return ""  # common case: a task, whose whole body need not be decoded
-    return message_key(whatever_of(event).message)
+    return message_key(lenient_constituent_of(event).message)

@@ -16,7 +16,7 @@ from crewlet.turns.messages.coalesce import (
     Delegation,
     coalesce,
 )
-from crewlet.turns.messages.constituent import RECON, constituent_of, whatever_of
+from crewlet.turns.messages.constituent import RECON, constituent_of, lenient_constituent_of
 from tests.inbound.inbound_bench import START
 
 
@@ -297,7 +297,7 @@ def test_a_malformed_event_cannot_be_merged_but_is_shown_alone(
     broken = comment("a", **fields)
     with pytest.raises(CorruptEvent, match="a"):
         coalesce([comment("b"), broken])
-    assert coalesce([broken]).constituents == (whatever_of(broken),)
+    assert coalesce([broken]).constituents == (lenient_constituent_of(broken),)
 
 
 @pytest.mark.certifies(106)

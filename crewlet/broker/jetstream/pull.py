@@ -6,7 +6,7 @@ A pull is one request for up to N messages. The server sends them as they come, 
 if the pull ends with fewer. Most of this module deals with ending a pull early: a message that is
 sent to a reader who has gone stays in flight until the ack window ends. So the client unsubscribes
 and then waits for a barrier, a round trip that proves that all sent messages have arrived. If that
-is uncertain, it has the lost deliveries requeued (`Pull.mend`).
+is uncertain, it has the lost deliveries requeued (`Pull.requeue_lost`).
 
 Just after a pull is sent, and shortly before it expires, unsubscribing could lose a message in
 spite of the barrier (`YOUNG_S`, `BRIEF_EXPIRY_S`).
@@ -165,7 +165,9 @@ class Pull:
         self._uses_brief_pulls = replicated and mailbox.topic != topics.INBOUND
         self._unsafe_until = 0.0  # before this time, unsubscribing may lose a message
         self._ended_at_server = asyncio.Event()  # set when the server has ended the current pull
-        self.distant = replicated or leaves  # if so, a barrier does not prove that all arrived
+        # Whether messages come by way of other servers: replicas, or a leaf node. One may then be
+        # under way even after the barrier, so each unsubscribe counts as a possible loss.
+        self.distant = replicated or leaves
         self.fetching = False
         self.released = False
         self.abandoned = False
@@ -183,7 +185,7 @@ class Pull:
 
     async def fetch(self, most: int, wait_s: float) -> list[Delivery]:
         """See `actors.ports.Broker.fetch`. After a cancellation or failure, the caller ends the
-        pull with `quiet` and takes what arrived from `leftovers`."""
+        pull with `end_at_server` and takes what arrived from `leftovers`."""
         if self.released:
             raise NotLive(f"the attachment to {self._mailbox} was released")
         if self.fetching:
@@ -195,7 +197,7 @@ class Pull:
         try:
             await self._fill(time.monotonic() + wait_s)
             if self._recalled:
-                await self.quiet()
+                await self.end_at_server()
             # After a release, the releasing call requeues the messages.
             batch = [] if self.released else self._take_batch()
             self._had_messages = bool(batch)
@@ -210,17 +212,17 @@ class Pull:
         """End the outstanding fetch, if there is one."""
         if self.fetching:
             self._recalled = True
-            await self.quiet()
+            await self.end_at_server()
             self._end_wait("recalled")
 
     async def abandon(self) -> None:
         """End the pull and discard what it brought or still brings, without telling the broker."""
         self.abandoned = self.released = True
         await self.recall()
-        await self.quiet()
+        await self.end_at_server()
         self.leftovers()  # discards them
 
-    async def mend(self) -> None:
+    async def requeue_lost(self) -> None:
         """If deliveries may have been lost on their way here, have them requeued."""
         if self._may_have_lost and self._connection.connected:
             await self._wait_until_safe_to_unsubscribe()
@@ -229,7 +231,7 @@ class Pull:
             # A new loss may have set it meanwhile.
             self._may_have_lost = not repaired or self._may_have_lost
 
-    async def quiet(self) -> None:
+    async def end_at_server(self) -> None:
         """End the pull at the server. Afterwards `leftovers` has all that was sent, unless the
         connection was lost."""
         if self._unsubscribing is None or self._unsubscribing.done():
@@ -293,7 +295,7 @@ class Pull:
     async def _fill(self, deadline: float) -> None:
         """Pull until a message arrives, the deadline passes or the fetch is recalled."""
         while True:
-            await self.mend()
+            await self.requeue_lost()
             if self._recalled or self._arrived:
                 return
             left_s = max(0.0, deadline - time.monotonic())
@@ -365,7 +367,7 @@ class Pull:
     async def _pull(self, left_s: float) -> str:
         """Send one pull and wait for its end; returns the reason."""
         if self._unsubscribing is not None and not self._unsubscribing.done():
-            await self.quiet()
+            await self.end_at_server()
         if self._subscriber is None:
             self._inbox = self._connection.new_inbox()
             self._subscriber = self._connection.add_subscriber(f"{self._inbox}.*", self._deliver)
@@ -392,7 +394,7 @@ class Pull:
             self._ended_at_server.clear()
         reason = await self._wait(expiry_s + GRACE_S)
         if reason in ("", "lost"):
-            await self.quiet()
+            await self.end_at_server()
         return reason
 
     def _request(self, expiry_s: float) -> bytes:

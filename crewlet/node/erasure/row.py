@@ -34,7 +34,8 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
     - `earlier` are the pages of an earlier call, whose parts the broker no longer has. Only the
       nodes' files still need them: in the broker, their ids may belong to other tasks by now.
     - `quiet` are the nodes that have read all `pages`, and have stopped all work on their parts.
-    - `held` are the seats that have its lessons, or other logs that must be written again.
+    - `held` are the seats that have lessons from the conversation, or a log of another
+      conversation that must be rewritten, as when it has a copy of such a lesson.
     - `erasing` says that the leader deletes from the broker, or is about to.
     - `pending` are the nodes that have yet to erase their own files.
     - `searched` counts the broker's events that were read.

@@ -25,6 +25,7 @@ class SetAside:
             times = self._set_aside_at.pop((handle, conversation), {})
             times.update((one.delivery.position, now) for one in messages)
             self._set_aside_at[handle, conversation] = times
+            # The conversations are in the order of their last use. Forget the outdated ones.
             while (
                 max(self._set_aside_at[oldest := next(iter(self._set_aside_at))].values())
                 < now - FORGET_S
@@ -34,7 +35,7 @@ class SetAside:
     def take_back(self, handle: str, messages: Sequence[ReceivedMessage]) -> list[ReceivedMessage]:
         """Note that these messages were delivered again.
 
-        Return those behind one still set aside.
+        Return those that must wait, because an earlier one is still set aside.
         """
         key = (handle, messages[0].conversation)
         if (times := self._set_aside_at.get(key)) is None:

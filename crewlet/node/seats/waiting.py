@@ -25,7 +25,7 @@ from crewlet.errors import CorruptEvent, CrewletError
 from crewlet.node.erasure.service import Erasures
 from crewlet.node.seats.factory import SeatFactory
 from crewlet.node.seats.listing import active_holds
-from crewlet.turns.messages.constituent import whatever_of
+from crewlet.turns.messages.constituent import lenient_constituent_of
 from crewlet.turns.running import TurnRegistry
 
 MAX_TEXT_CHARS: Final = 2_000
@@ -102,7 +102,7 @@ async def waiting_rows(
         if erasure is not None and set(holds) <= {"deferred"}:  # an erasure defers messages too
             cause, ahead = f"{seat.name} waits for {erasure.title}", []
         for message in partition.messages:
-            content = whatever_of(event_of(message))
+            content = lenient_constituent_of(event_of(message))
             yield WaitingRow(
                 event_id=message.id,
                 conversation=message.conversation,

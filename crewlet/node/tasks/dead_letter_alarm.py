@@ -33,7 +33,7 @@ from crewlet.node.tasks.rows import TaskRows
 from crewlet.storage.event_store.scope import mentions_in
 from crewlet.turns.build import turn_event
 from crewlet.turns.ledger.store import Ledger
-from crewlet.turns.messages.constituent import whatever_of
+from crewlet.turns.messages.constituent import lenient_constituent_of
 from crewlet.turns.settling.reflect_outbox import send_unsent
 
 POLL_S: Final = 60.0
@@ -210,4 +210,6 @@ def _is_from_outsider(letter: DeadLetter, company: Company) -> bool:
     failed_event = event_of(letter)
     if failed_event is None or not topics.handle_of(letter.mailbox.topic):
         return False
-    return not from_insiders([turn_event(whatever_of(failed_event))], company, origin_was=True)
+    return not from_insiders(
+        [turn_event(lenient_constituent_of(failed_event))], company, origin_was=True
+    )

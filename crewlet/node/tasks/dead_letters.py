@@ -24,7 +24,7 @@ from crewlet.events import Event
 from crewlet.node.tasks.open_work import messages_in
 from crewlet.node.tasks.rows import TaskRows
 from crewlet.turns.ledger.store import Ledger, LedgerRow, ledger_key, message_key
-from crewlet.turns.messages.constituent import whatever_of
+from crewlet.turns.messages.constituent import lenient_constituent_of
 
 READS_AT_ONCE: Final = 16
 """How many rows of the ledger are read at a time."""
@@ -230,7 +230,7 @@ def _blocking_keys(letter: DeadLetter, event: Event | None) -> list[tuple[str, s
     handle = topics.handle_of(letter.mailbox.topic)
     if event is None or handle is None:
         return []
-    keys = (event.id, message_key(whatever_of(event).message))
+    keys = (event.id, message_key(lenient_constituent_of(event).message))
     return [(handle, key) for key in keys if key]
 
 

@@ -83,8 +83,8 @@ class AttemptSteps(Steps):
         Raises the step's stored error, and raises if no step may begin any more.
         """
         task = self._claim(name, event)  # the task's id; a second use of the name raises
-        with self._arriving(task, name):
-            steps, row_key = await self._arrive(task, name)
+        with self._counted_as_active(task, name):
+            steps, row_key = await self._load_and_replay_errors(task, name)
             key = step_key(self._handle, task, steps.since, name)
             if row_key in steps.keys:
                 self._errors.finished(row_key)
@@ -103,8 +103,11 @@ class AttemptSteps(Steps):
             return self._run(BegunStep(task, name, key), f"runs the step {name}")
 
     @contextmanager
-    def _arriving(self, task: str, name: str) -> Iterator[None]:
-        """Count a step or a wait as under way while its rows are read and written."""
+    def _counted_as_active(self, task: str, name: str) -> Iterator[None]:
+        """Count a step or a wait as active while its rows are read and written.
+
+        Otherwise another wait could end the attempt, although this one can still go on.
+        """
         self._pausing.enter()
         self._errors.enter()
         try:
@@ -117,8 +120,8 @@ class AttemptSteps(Steps):
             self._errors.leave()
             self._pausing.leave()
 
-    async def _arrive(self, task: str, name: str) -> tuple[TaskSteps, str]:
-        """Begin a step or a wait. Return the task's rows and the store key of this one's row.
+    async def _load_and_replay_errors(self, task: str, name: str) -> tuple[TaskSteps, str]:
+        """Return the task's stored rows, and the key of the row for the step or wait `name`.
 
         It first stores the errors that the handler has caught on its way here. It raises this
         step's own error, if an earlier attempt has stored one.
@@ -218,8 +221,8 @@ class AttemptSteps(Steps):
             return await self._wait(task, wanted)
 
     async def _wait(self, task: str, wanted: WaitRequest) -> Mapping[str, bytes]:
-        with self._arriving(task, wanted.name):
-            steps, row_key = await self._arrive(task, wanted.name)
+        with self._counted_as_active(task, wanted.name):
+            steps, row_key = await self._load_and_replay_errors(task, wanted.name)
             found = await self._values(steps, wanted)
             if not isinstance(found, OpenWait) and asyncio.current_task() is not HANDLER_TASK.get():
                 await self._end_in_order(steps, wanted, len(found))

@@ -63,8 +63,8 @@ class Replay(AttemptSteps):
             self._found[key] = undo
         self._end_if_all_found(steps)
         if key not in steps.keys:
-            with self._arriving(steps.task, name):
-                await self._arrive(steps.task, name)  # raises the step's stored error
+            with self._counted_as_active(steps.task, name):
+                await self._load_and_replay_errors(steps.task, name)  # raises the step's error
             await self._pausing.wait()
         return await super().begin(name, event, undo)
 

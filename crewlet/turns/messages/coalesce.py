@@ -17,7 +17,7 @@ from crewlet.turns.messages.constituent import (
     author_of,
     constituent_of,
     format_time,
-    whatever_of,
+    lenient_constituent_of,
 )
 from crewlet.turns.messages.outsiders import labelled
 
@@ -57,7 +57,7 @@ def coalesce(events: Sequence[Event]) -> Trigger:
     Raises CorruptEvent if there are several and one does not match its type.
     """
     if len(events) == 1:
-        return _trigger(events, (whatever_of(events[0]),), "")
+        return _trigger(events, (lenient_constituent_of(events[0]),), "")
     constituents = tuple(constituent_of(event) for event in events)
     return _trigger(events, constituents, digest(constituents))
 

@@ -72,7 +72,7 @@ def constituent_of(event: Event) -> Constituent:
         raise CorruptEvent(f"{event.type} {event.id}: {error}") from None
 
 
-def whatever_of(event: Event) -> Constituent:
+def lenient_constituent_of(event: Event) -> Constituent:
     """Read an event leniently: fields of the wrong type are converted or dropped."""
     fields = _fields(event) or {}
     read = {key: fields[key] for key in _Common.__struct_fields__ if key in fields}

@@ -7,7 +7,7 @@ import secrets
 import psutil
 import pytest
 
-from crewlet.features.coding.tools.spare import Spare
+from crewlet.features.coding.tools.spare import SpareSandbox
 from tests.agents.workspaces.conftest import needs_bwrap, sh
 from tests.agents.workspaces.test_model_seat import Seat
 from tests.agents.workspaces.test_reported_work import run
@@ -25,14 +25,14 @@ def running_with(word):
 def taken(monkeypatch):
     """Whether each call got a waiting sandbox."""
     found = []
-    take = Spare.take
+    take = SpareSandbox.take
 
     async def noting(spare, recipe):
         child = await take(spare, recipe)
         found.append(child is not None)
         return child
 
-    monkeypatch.setattr(Spare, "take", noting)
+    monkeypatch.setattr(SpareSandbox, "take", noting)
     return found
 
 
@@ -52,11 +52,11 @@ def test_a_key_that_is_saved_between_two_calls_stays_hidden(tmp_path, origin, mo
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     read = run(f"cat {tmp_path}/home/note {tmp_path}/home/.netrc 2>&-")
     seat = Seat(tmp_path, read, read, read=["~/"])
-    start = Spare.start
+    start = SpareSandbox.start
 
     def saving_afterwards(spare, recipe):
         start(spare, recipe)
-        monkeypatch.setattr(Spare, "start", start)
+        monkeypatch.setattr(SpareSandbox, "start", start)
         saving.append(asyncio.create_task(save(spare)))
 
     async def save(spare):
@@ -71,7 +71,7 @@ def test_a_key_that_is_saved_between_two_calls_stays_hidden(tmp_path, origin, mo
         return psutil.Process(pid).children(recursive=True)
 
     saving = []
-    monkeypatch.setattr(Spare, "start", saving_afterwards)
+    monkeypatch.setattr(SpareSandbox, "start", saving_afterwards)
     assert seat.work() == ["shown\n[exit code 1]"] * 2
     assert saving[0].result() is None
 

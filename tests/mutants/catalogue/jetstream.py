@@ -117,7 +117,7 @@ def release_orphans_arriving_messages(patch: Patches) -> None:
     """Messages on their way to a released attachment stay in flight for 30 minutes."""
 
     async def end(broker: JetStreamBroker, pull: Pull) -> None:
-        await pull.quiet()
+        await pull.end_at_server()
         pull.leftovers()
 
     patch.set(JetStreamBroker, "_hand_back", end)

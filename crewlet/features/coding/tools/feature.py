@@ -28,7 +28,7 @@ from crewlet.features.coding.tools.lazy_setup import LazySetup
 from crewlet.features.coding.tools.loss import keep_loss
 from crewlet.features.coding.tools.preparation import prepared, try_sandbox
 from crewlet.features.coding.tools.shell import Shell
-from crewlet.features.coding.tools.spare import Spare
+from crewlet.features.coding.tools.spare import SpareSandbox
 from crewlet.features.coding.tools.workbench import Workbench
 from crewlet.framework.feature import Host, Parts
 from crewlet.turns.attempt import Stopped
@@ -56,7 +56,7 @@ async def setup(host: Host) -> Parts:
 
     coding = CodingToolSource()
     hooks = TurnHooks(wrap=(review,), enter=(coding.enter, _report)).only_for(has_workspace)
-    return Parts(tools=(coding,), briefing=(coding.told,), hooks=hooks)
+    return Parts(tools=(coding,), briefing=(coding.briefing,), hooks=hooks)
 
 
 class CodingToolSource:
@@ -135,10 +135,10 @@ class CodingToolSource:
         return await workbench.preview(arguments, spec)
 
     async def text(self, turn: Turn) -> str:
-        """Return the result of `told` as one text."""
-        return str(await self.told(turn))
+        """Return the result of `briefing` as one text."""
+        return str(await self.briefing(turn))
 
-    async def told(self, turn: Turn) -> FeatureBriefing:
+    async def briefing(self, turn: Turn) -> FeatureBriefing:
         """Return what a model or an agent program is told about its checkout.
 
         A program gets no list of files and no AGENTS.md, because it reads those itself.
@@ -174,7 +174,7 @@ class CodingToolSource:
             if _reports_pushes(turn):
                 await keep_loss(turn)
             with TemporaryDirectory(prefix="crewlet-turn-", ignore_cleanup_errors=True) as home:
-                spare = Spare()
+                spare = SpareSandbox()  # starts the next command's sandbox in advance
                 folder = workspace.path if workspace else Path(home)
                 shell = Shell(turn, folder, Path(home), cache, spare)
                 await self._try_sandbox(turn, shell)

@@ -20,7 +20,7 @@ from crewlet.agents.turn_workspace import sandboxed
 from crewlet.agents.workspaces.sandbox.toolchains import PROJECT_BIN, tool_variables
 from crewlet.common.redaction import known_secrets, redacted_for_storage
 from crewlet.features.coding.tools.files import MAX_CHARS, masked
-from crewlet.features.coding.tools.spare import Spare, recipe_of
+from crewlet.features.coding.tools.spare import SpareSandbox, recipe_of
 from crewlet.turns.contract.turn import Turn
 
 _KEPT_BYTES: Final = 64 * 1024
@@ -60,7 +60,7 @@ class Shell:
         checkout: Path,
         home: Path,
         cache: Path | None = None,
-        spare: Spare | None = None,
+        spare: SpareSandbox | None = None,
     ) -> None:
         self._spare = spare
         self._job = job_of(turn)

@@ -53,7 +53,7 @@ def recipe_of(
     return Recipe(argv, variables, folder, files)
 
 
-class Spare:
+class SpareSandbox:
     """At most one waiting sandbox. Its owner must `close` it."""
 
     def __init__(self) -> None:

@@ -5,6 +5,10 @@ So the comments, the order and the style of a company file survive an edit in th
 The first pass edits each value that differs. If that changes or removes an anchor, its aliases no
 longer read as wanted, and a second pass writes them out. The result is parsed again, and returned
 only if it equals the wanted data.
+
+A `Span` is one YAML value and its place in the text. Its `kind` is "table" for a mapping, "items"
+for a list, "text" for any scalar, or "alias". A list or mapping is either in flow style (`[a, b]`)
+or indented, with one member a line. Here "block" always means a string written with `|` or `>`.
 """
 
 import json
@@ -62,7 +66,7 @@ class _Editor:
     """Collects edits of one text, and applies them at once.
 
     An edit is a start, an end, and the new text for that range. `blocks` allows long strings to be
-    written as `|` blocks. A `Span` is the place of one YAML value in the text.
+    written as `|` blocks.
     """
 
     def __init__(self, text: str, *, blocks: bool) -> None:
@@ -107,9 +111,13 @@ class _Editor:
         return len(self._edits) - 1
 
     def _apply_edits(self) -> str:
-        """Return the text with all edits applied."""
+        """Return the text with all edits applied, in the order of their positions.
+
+        Ranges may overlap, as when two removals take the same comma. Then all that either covers is
+        removed, and both new texts are kept. Insertions at one position stay in the order given.
+        """
         parts = []
-        done = 0
+        done = 0  # the old text before this position is copied or replaced
         for start, end, new in sorted(self._edits, key=lambda edit: edit[:2]):
             parts += [self._text[done:start], new]
             done = max(done, end)
@@ -128,14 +136,16 @@ class _Editor:
         if span.kind in ("table", "items") and type(span.data) is type(wanted) and wanted:
             matching = _match(span, wanted)
             if not span.flow:
-                return self._change_block(span, matching)
+                return self._change_indented(span, matching)
+            # In `[a: 1]` and `[a: [1]]`, the inner mapping is in flow style but has no brackets of
+            # its own. It cannot take a second key, so it is replaced whole.
             has_brackets = self._text[span.end - 1] in "]}" and (
                 not span.keys or span.keys[0].start > span.start
             )
-            if has_brackets and any(old is not None for old, _ in matching):
+            if has_brackets and any(old_index is not None for old_index, _ in matching):
                 return self._change_flow(span, matching)
         if span.kind == "text" and isinstance(wanted, str) and span.data is not None and not flow:
-            return self._change_text(span, wanted, column)
+            return self._change_string(span, wanted, column)
         return self._replace(span, wanted, key, column, flow)
 
     def _replace(self, span: Span, wanted: Data, key: Span | None, column: int, flow: bool) -> None:
@@ -143,19 +153,19 @@ class _Editor:
         quote = span.style if span.style in ("'", '"') else self._quote
         new = writing.inline(wanted, flow=flow, quote=quote)
         colon = None if key is None else _COLON.match(self._text, key.end)
-        is_block = span.kind in ("table", "items") and not span.flow
+        is_indented = span.kind in ("table", "items") and not span.flow
         is_empty = span.kind != "alias" and span.data in (None, [], {})
         if key and colon and is_empty and not flow and isinstance(wanted, dict | list):
-            # An empty value becomes a block. Write it under the dummy key `k`, and drop that key.
+            # An empty value gets indented members. Write them under a dummy key, and drop that.
             first, *rest = writing.entry_lines("k", wanted, blocks=self._blocks)
             self._edit(colon.end(), span.end, first.removeprefix("k:"))
             self._add_lines(span.end, writing.indented(rest, column))
-        elif colon and (is_block or span.start == span.end):
+        elif colon and (is_indented or span.start == span.end):
             self._edit(colon.end(), span.end, f" {new}")
         else:
             self._edit(span.start, span.end, f" {new}" if span.start == span.end else new)
 
-    def _change_text(self, span: Span, wanted: str, column: int) -> None:
+    def _change_string(self, span: Span, wanted: str, column: int) -> None:
         """Replace a string, keeping its quotes or its block style where that is possible."""
         as_block = self._blocks and writing.fits_block(wanted)
         lines = wanted.split("\n")
@@ -195,21 +205,21 @@ class _Editor:
         at = line_end(self._text, after)
         return self._edit(at, at, self._as_next_lines(lines))
 
-    # -- block style ----------------------------------------------------------------------
+    # -- indented style -------------------------------------------------------------------
 
-    def _change_block(self, span: Span, matching: Matching) -> None:
+    def _change_indented(self, span: Span, matching: Matching) -> None:
         """Edit, add and remove the members of a list or mapping that has one member a line."""
         starts = [key.start for key in span.keys] or list(self._dashes(span))
         column = starts[0] - line_start(self._text, starts[0])
-        kept = {old for old, _ in matching}
+        kept = {old_index for old_index, _ in matching}
         after: int | None = None  # where the latest kept member ends
-        for old, member in matching:
-            key = span.keys[old] if span.keys and old is not None else None
-            if old is not None:
+        for old_index, member in matching:
+            key = span.keys[old_index] if span.keys and old_index is not None else None
+            if old_index is not None:
                 self._change(
-                    span.values[old], member[1] if key else member, key, column, flow=False
+                    span.values[old_index], member[1] if key else member, key, column, flow=False
                 )
-                after = span.values[old].end
+                after = span.values[old_index].end
             elif span.keys:
                 lines = writing.entry_lines(*member, blocks=self._blocks)
                 self._add_lines(after or span.end, writing.indented(lines, column))
@@ -222,12 +232,16 @@ class _Editor:
             else:
                 spaced = len(starts) > 1 and self._has_gap(span.values[-2].end, starts[-1])
                 self._new_items.append((self._add_lines(after, []), member, column, spaced))
-        for old, value in enumerate(span.values):
-            if old not in kept:
-                self._remove_lines(starts[old], value, starts[old + 1] if old + 1 in kept else None)
+        for old_index, value in enumerate(span.values):
+            if old_index not in kept:
+                self._remove_lines(
+                    starts[old_index],
+                    value,
+                    starts[old_index + 1] if old_index + 1 in kept else None,
+                )
 
     def _dashes(self, span: Span) -> Iterator[int]:
-        """Yield the position of each item's dash in a block list."""
+        """Yield the position of each item's dash in an indented list."""
         at = span.start
         for item in span.values:
             if (dash := _DASH.match(self._text, at)) is None:
@@ -244,7 +258,7 @@ class _Editor:
         return max(0, start - (2 if self._text.endswith("\r\n", 0, start) else 1))
 
     def _remove_lines(self, start: int, value: Span, following: int | None) -> None:
-        """Remove the member of a block that begins at `start` and ends with `value`.
+        """Remove the indented member that begins at `start` and ends with `value`.
 
         `following` is the start of the next member, or None if there is none or it is removed too.
         """
@@ -261,10 +275,10 @@ class _Editor:
     def _remember_removed(self, start: int, value: Span) -> None:
         """Note where a removed list item was.
 
-        If it is added elsewhere, `_lines_of_moved_item` reuses its text.
+        If it is added elsewhere, `_cut_moved_item` reuses its text.
         """
         if self._text[start] == "-":
-            self._removed[_key(value.data)] = start, value
+            self._removed[_fingerprint(value.data)] = start, value
         elif value.kind == "items" and not value.flow:
             for dash, item in zip(self._dashes(value), value.values, strict=True):
                 self._remember_removed(dash, item)
@@ -275,7 +289,7 @@ class _Editor:
         This runs last, when all removals are known, so that a moved item keeps its text.
         """
         for edit, data, column, spaced in self._new_items:
-            lines = self._lines_of_moved_item(data) or writing.item_lines(data, blocks=self._blocks)
+            lines = self._cut_moved_item(data) or writing.item_lines(data, blocks=self._blocks)
             at = self._edits[edit][0]
             self._edits[edit] = (
                 at,
@@ -283,13 +297,13 @@ class _Editor:
                 self._as_next_lines(([""] if spaced else []) + writing.indented(lines, column)),
             )
 
-    def _lines_of_moved_item(self, data: Data) -> list[str]:
-        """Return the lines of an equal item that was removed elsewhere, or [] if there is none.
+    def _cut_moved_item(self, data: Data) -> list[str]:
+        """Cut an equal item that was removed elsewhere, and return its lines, or [] if none was.
 
-        The comments above that item move with it: they are returned too, and deleted in the old
-        place.
+        The comments above that item move with it: this adds an edit that deletes them in the old
+        place, and returns them too.
         """
-        if not self._blocks or (found := self._removed.pop(_key(data), None)) is None:
+        if not self._blocks or (found := self._removed.pop(_fingerprint(data), None)) is None:
             return []
         dash, item = found
         first = own = line_start(self._text, dash)
@@ -307,15 +321,17 @@ class _Editor:
     def _change_flow(self, span: Span, matching: Matching) -> None:
         """Edit, add and remove the members of a `[...]` or `{...}`."""
         starts = [one.start for one in span.keys or span.values]
-        kept = [old for old, _ in matching if old is not None]
+        kept = [old_index for old_index, _ in matching if old_index is not None]
         before = self._text[line_start(self._text, starts[-1]) : starts[-1]]
         comma = ", " if before.strip() else f",{self._break}{before}"
         after: int | None = None  # where the latest kept member ends
-        for old, member in matching:
-            key = span.keys[old] if span.keys and old is not None else None
-            if old is not None:
-                self._change(span.values[old], member[1] if key else member, key, 0, flow=True)
-                after = span.values[old].end
+        for old_index, member in matching:
+            key = span.keys[old_index] if span.keys and old_index is not None else None
+            if old_index is not None:
+                self._change(
+                    span.values[old_index], member[1] if key else member, key, 0, flow=True
+                )
+                after = span.values[old_index].end
                 continue
             if span.keys:
                 new = writing.pair(*member, quote=self._quote)
@@ -325,8 +341,10 @@ class _Editor:
                 self._edit(starts[kept[0]], starts[kept[0]], new + comma)
             else:
                 self._edit(after, after, comma + new)
-        for old in sorted(set(range(len(starts))) - set(kept)):
-            self._remove_member(starts[old], span.values[old].end, span.values[kept[-1]].end)
+        for old_index in sorted(set(range(len(starts))) - set(kept)):
+            self._remove_member(
+                starts[old_index], span.values[old_index].end, span.values[kept[-1]].end
+            )
 
     def _remove_member(self, start: int, end: int, last_kept: int) -> None:
         """Remove a member of `[...]` or `{...}`, and one comma.
@@ -348,7 +366,7 @@ class _Editor:
             self._edit(self._break_before(first), last)
 
 
-def _key(data: Data) -> str:
+def _fingerprint(data: Data) -> str:
     """Return a hashable form of the data, by which equal list items are found."""
     return json.dumps(data, sort_keys=True)
 
@@ -356,11 +374,13 @@ def _key(data: Data) -> str:
 def _match(span: Span, wanted: Data) -> Matching:
     """Match the wanted members to the old ones: by key in a mapping, and by a diff in a list."""
     if isinstance(wanted, dict):
-        index = {key.data: old for old, key in enumerate(span.keys)}
+        index = {key.data: old_index for old_index, key in enumerate(span.keys)}
         return [(index.get(key), (key, one)) for key, one in wanted.items()]
-    matcher = SequenceMatcher(None, [*map(_key, span.data)], [*map(_key, wanted)], autojunk=False)
+    matcher = SequenceMatcher(
+        None, [*map(_fingerprint, span.data)], [*map(_fingerprint, wanted)], autojunk=False
+    )
     return [
-        (old + step if old + step < old_end else None, one)
-        for _, old, old_end, new, new_end in matcher.get_opcodes()
+        (old_index + step if old_index + step < old_end else None, one)
+        for _, old_index, old_end, new, new_end in matcher.get_opcodes()
         for step, one in enumerate(wanted[new:new_end])
     ]

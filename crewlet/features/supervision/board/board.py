@@ -41,7 +41,7 @@ from crewlet.storage.statelog.position import Position
 from crewlet.turns.build import build_turn
 from crewlet.turns.contract.turn import TurnEvent
 from crewlet.turns.messages.coalesce import coalesce
-from crewlet.turns.messages.constituent import Constituent, whatever_of
+from crewlet.turns.messages.constituent import Constituent, lenient_constituent_of
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.active import NoRun
 from crewlet.turns.runs.events import ENDS
@@ -140,7 +140,10 @@ class MessageFilter:
     async def skip_needless(self, work: PendingTurn, key: str) -> None:
         """Take the messages out of `work` that, as the item is now, need no turn."""
         seat = work.seat.handle
-        causes = [await self.cause_of(whatever_of(event_of(one)), seat) for one in work.messages]
+        causes = [
+            await self.cause_of(lenient_constituent_of(event_of(one)), seat)
+            for one in work.messages
+        ]
         rules = await self.rules(key, seat)
         note_ids = [note_id(cause.position) for cause in causes]
         read_notes = await self._host.ledger.worked(seat, note_ids, work.partition.fence)

@@ -29,7 +29,7 @@ from crewlet.turns.build import charge_of
 from crewlet.turns.context import conversation_in, node_context
 from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call, TurnHooks
-from crewlet.turns.messages.constituent import whatever_of
+from crewlet.turns.messages.constituent import lenient_constituent_of
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.proposal import PLAN
 from crewlet.turns.runs.publication import MERGE
@@ -106,7 +106,9 @@ async def _skip_needless(host: Host, work: PendingTurn) -> Defer | None:
     # An adopted turn is never skipped: its agent program still runs, and only the turn can end it.
     if work.adopted_turn or not _applies_to(host.company(), work.seat.handle, work.runs_model):
         return None
-    item = charge_of([whatever_of(event_of(message)) for message in work.messages]).work_item
+    item = charge_of(
+        [lenient_constituent_of(event_of(message)) for message in work.messages]
+    ).work_item
     if item is None or item.backend != TRACKER:
         return None
     from crewlet.features.supervision.board.board import MessageFilter

@@ -178,6 +178,8 @@ async def create(access: LogAccess, args: Create) -> Written:
     giver = await _automerge_giver(access, checked, checked.assignee or "")
     if access.turn is not None:
         checked.turns_plan = state_of(access.turn).plan
+        # Store what this turn works on as the item's origin, because a person's objection there
+        # must hold the new item's merge too.
         await consents_among(access.provided).before_filing(access.turn)
     written = await (await for_new_item(access, checked)).write(CREATE, checked)
     written = await _with_automerge(access, written, giver)
@@ -217,6 +219,7 @@ async def update(access: LogAccess, args: Update) -> Written:
     await plan_checks.check_change(access, checked)
     giver = await _automerge_giver(access, checked, checked.assignee or "", args.key)
     checked.turns_plan = state_of(access.turn).plan if access.turn else ""
+    # As in `create`, store the origin of a turn's move, or of its change of another item.
     if access.turn is not None and (args.parent or item_of(access.turn) != args.key.upper()):
         await consents_among(access.provided).before_filing(access.turn)
     written = await _with_automerge(access, await _write_or_claim(access, checked), giver)

@@ -106,7 +106,10 @@ def answers_request(landing: Landing, context: CommentContext, post: Act) -> boo
 
 
 def is_waiting(landing: Landing) -> bool:
-    """Whether passed work waits for its merge. Work that was never called finished does not."""
+    """Whether work that has passed its check waits for its merge.
+
+    Work that was never called finished does not.
+    """
     if landing.passed is None or landing.state not in (*MERGEABLE_STATES, "approved"):
         return False
     return landing.is_proposed or landing.passed.shown_at is not None

@@ -71,12 +71,11 @@ def _without_needless_request(landing: Landing, input: RequestRefreshed) -> Land
         case Merge() if landing.has_pull:
             return submitted(landing)
         case Merge():
-            # The base may have moved since the pass. This hold waits for no person: the lander
+            # The base may have moved since the check. This hold waits for no person: the node
             # checks the work on the current base, and then merges it.
             return replace(with_state(landing, "held"), hold=Hold("check", "its check"))
-        case (
-            InstructAgent() as instruction
-        ):  # wake the agent, which must first read people's instructions
+        case InstructAgent() as instruction:
+            # Wake the agent, which must first read people's instructions.
             return instructing_agent(landing, instruction)
         case _:
             return landing

@@ -461,19 +461,20 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return is_own_refusal and self.send_backs > 0 and not self.is_refused
 
     def is_stopped(self, automerge: str = "") -> bool:
-        """Whether the work was refused, set back or closed since its pull request opened.
+        """Whether a stop since the pull request opened keeps the work from merging by itself.
 
-        A person may have meant to hold it. So no claim of the agent merges this commit or a later
-        one. Later commits can merge again after `automerge`, or after an approval by a command or a
-        comment.
+        A stop is a refusal, a move of the item back, or a closing of the pull request. A person may
+        have meant to hold the work, so it is not enough that the agent calls it finished again.
+        `automerge` names the person who has set `automerge` for the work, or is ''.
         """
         if self.refused_at is None or self.pull is None or self.pull.state == "merged":
             return False
         if self.stopped_by and self.is_released_by(automerge):
-            return False
+            return False  # `automerge` ends a stop that names who made it
         shown_at = self.passed.shown_at if self.passed else None
         if shown_at is not None and self.refused_at > shown_at:
-            return True
+            return True  # people could already see the present change, so the stop is about it
+        # The stop was about an earlier change. A later approval by command or comment ends it.
         if self.last_direct_approval is not None and self.last_direct_approval.at > self.refused_at:
             return False
         return self.opened_at is not None and self.refused_at >= self.opened_at

@@ -1,9 +1,13 @@
-"""Keeps passed work that has no open item from being forgotten. No I/O.
+"""Keeps a branch that has passed its check from being forgotten before its merge. No I/O.
 
-An open item reminds people of its branch. Work for a chat or a colleague has no such item, so its
-stored state keeps the passed commit in `unmerged_commit` until it is merged or refused.
-background/leftovers.py finds out when its task has ended. A person is then asked, or the report
-names it.
+An open tracker item reminds people of its branch. Work for a chat or a colleague has no such item,
+so its stored state, the `Landing`, keeps the commit in `unmerged_commit` until it is merged or
+refused. background/leftovers.py watches these branches, and sends one of three inputs:
+
+- `Stranded`: the branch waits for a colleague's reply that no turn will read. A person is asked to
+  merge it.
+- `LeftOver`: its task has ended without a merge. No person is asked, but the report names it.
+- `Cleared`: it was merged or deleted by hand, or its item was dropped. It is no longer watched.
 """
 
 from msgspec.structs import replace
@@ -17,16 +21,17 @@ from crewlet.features.landing.checks.machine.transitions import (
 
 
 def with_unmerged_commit(landing: Landing) -> Landing:
-    """Note the passed head as unmerged, unless an open item already tracks it."""
+    """Note the checked head as unmerged, unless an open item already tracks it."""
     return replace(landing, unmerged_commit=landing.head if landing.has_no_open_item else "")
 
 
 def needs_further_turn(landing: Landing) -> bool:
     """Whether only a further turn would merge the work or ask a person about it."""
     if landing.has_pull or landing.effects:
-        return False
+        return False  # the node still follows its pull request, or has steps left to carry out
     if landing.state == "approved":
-        return landing.in_turn
+        return landing.in_turn  # a turn was to merge it; otherwise a background task does
+    # In `waiting`, a person is being asked. With a hold, the node goes on once that hold ends.
     return landing.state != "waiting" and landing.hold is None
 
 
@@ -41,7 +46,7 @@ def is_delegated_work(landing: Landing) -> bool:
 
 
 def as_delegated_work(landing: Landing, *, has_outsider_text: bool) -> Landing:
-    """Detach work for a colleague from the colleague's item, and keep its key.
+    """Detach the work from the colleague's item, and store that item's key in `delegated_from`.
 
     A person can then be asked to merge the work without a claim, and can send it back even after
     the item is closed.
@@ -63,8 +68,12 @@ def as_delegated_work(landing: Landing, *, has_outsider_text: bool) -> Landing:
     )
 
 
-def stranded(landing: Landing, input: inputs.Stranded) -> Landing:
-    """Ask a person to merge passed work, because no turn will continue it."""
+def ask_about_stranded(landing: Landing, input: inputs.Stranded) -> Landing:
+    """Ask a person to merge work that has passed its check, because no turn will continue it.
+
+    `input.channels` has the ids of the agent's questions to colleagues whose replies no turn will
+    read. If there are any, the request gives that as its reason.
+    """
     if (
         landing.state not in ("held", "passed")
         or landing.check is None
@@ -83,9 +92,9 @@ def stranded(landing: Landing, input: inputs.Stranded) -> Landing:
     return with_lasting_request(with_unmerged_commit(landing), check_result.with_obstacle(why))
 
 
-def left_over(landing: Landing, input: inputs.LeftOver) -> Landing:
+def mark_left_over(landing: Landing, input: inputs.LeftOver) -> Landing:
     return replace(landing, left_over_at=landing.left_over_at or input.at)
 
 
-def cleared(landing: Landing, input: inputs.Cleared) -> Landing:
+def forget_unmerged(landing: Landing, input: inputs.Cleared) -> Landing:
     return replace(landing, unmerged_commit="", left_over_at=None)

@@ -130,7 +130,7 @@ def _apply_refusal(landing: Landing, verdict: Verdict) -> Landing:
     landing = replace(landing, unmerged_commit="")
     if landing.work.verdict == "passed" and landing.state != "pushed":
         return _declined(landing, verdict)
-    if landing.state == "approved":  # without a pass, because the node has just rebased it
+    if landing.state == "approved":  # but not checked yet, because the node has just rebased it
         landing = held(landing, Hold("check", "a check of its new commit"))
     return with_post(landing, sentences.declined(landing, verdict))
 

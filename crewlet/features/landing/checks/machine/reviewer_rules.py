@@ -1,4 +1,4 @@
-"""Has a second agent (`workspace.reviewer`) review passed work before its merge. No I/O.
+"""Has a second agent (`workspace.reviewer`) review work that has passed its check. No I/O.
 
 The reviewer can only hold work back. If it rejects the work, that goes back to the author, and
 after the allowed rounds a person decides. If it accepts the work, that merges nothing: the usual
@@ -26,7 +26,7 @@ from crewlet.features.landing.checks.machine.transitions import (
 
 
 def held_for_review(landing: Landing, input: Passed) -> Landing | None:
-    """Hold passed work that lacks the reviewer's approval, and return the new landing.
+    """Hold checked work that lacks the reviewer's approval, and return the new landing.
 
     Return None if the work needs no review now, or has the reviewer's approval.
     """
@@ -70,7 +70,7 @@ def _ask_reviewer(landing: Landing, reviewer: str) -> Landing:
 def reviewed(landing: Landing, input: Reviewed) -> Landing:
     """Apply the reviewer's verdict. A rejection sends the work back while rounds are left.
 
-    Otherwise the lander checks the work once more, and `held_for_review` then acts on the verdict.
+    Otherwise the node checks the work once more, and `held_for_review` then acts on the verdict.
     """
     review = input.review
     if landing.open_review is None or landing.open_review.commit != review.commit:

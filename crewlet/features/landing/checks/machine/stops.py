@@ -56,7 +56,10 @@ def apply_move_back(landing: Landing, input: MovedBack) -> Landing:
     """Clear the claim, and any approval from before the move. It is safe to repeat."""
     move = input.move
     landing = replace(landing, moves=tuple(one for one in landing.moves if one != move))
-    # `by` is empty, because a stop with a name also makes later work wait for an approver.
+    # Every stop records the time of the move. If it also names who moved the item (`by`), later
+    # commits need an approver too, and an approving review is not enough. That would be wrong if
+    # the move only reopens withdrawn work, if an approval has followed it, or if the seat itself
+    # made it. In those three cases `by` stays empty.
     stop = Act(effect="stop", by="", at=move.at)
     if landing.state == "withdrawn" and landing.pull is not None:  # a person has reopened the item
         return with_act(landing, stop)

@@ -31,7 +31,7 @@ from crewlet.framework.skipping import skip_message
 from crewlet.sources.native import FOLLOWED, NODE, POSITION, TRACKER
 from crewlet.storage.statelog.position import Position
 from crewlet.turns.contract.turn import Turn, state_of
-from crewlet.turns.messages.constituent import whatever_of
+from crewlet.turns.messages.constituent import lenient_constituent_of
 from crewlet.turns.pending import PendingTurn
 
 MAX_DIFF_CHARS: Final = 24_000
@@ -166,7 +166,7 @@ async def skip_needless(host: Host, work: PendingTurn) -> None:
     seat = work.seat.handle
     for message in work.messages:
         event = event_of(message)
-        facts = whatever_of(event).metadata
+        facts = lenient_constituent_of(event).metadata
         source, _, key = message.conversation.partition(":")
         if source != TRACKER or POSITION not in facts:
             continue

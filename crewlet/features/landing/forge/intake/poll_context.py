@@ -69,9 +69,11 @@ class PollContext:
         return PostCopier(self._forges, self.forge, self.people, one, item, await self.forge.me())
 
     async def record(self, post: Delivery, keys: Mapping[str, bool]) -> None:
-        """Store the post as an objection on these items, or as a refusal where the value is true.
+        """Store a forge's post as an objection on tracker items, so that it holds their merges.
 
-        That is for a post of which they get no copy. It counts only from a person with a role.
+        `keys` maps each item's key to whether the post refuses its work outright. Call this for a
+        post that is not copied to those items as a comment. A post by a guest, who has no role in
+        the company, is ignored.
         """
         if keys and not (by := self.people.author(sender_of(post))).guest:
             act = Act(

@@ -139,7 +139,7 @@ class TracedItem(Struct, frozen=True, kw_only=True):
     - `closing` is the last act that closed it, even if it is open again. None if it never closed.
     - `assignments` are all changes of its assignee.
     - `changes` are its latest MAX_CHANGES changes outside turns, the oldest first. With `is_cut`,
-      there are earlier ones too.
+      there are earlier ones too, or more `writes` than MAX_WRITERS.
     - `writes` has the first change of each turn that has changed it since it last closed.
     - `yeses` are the positions of the comments that the node has taken as a yes to its parts.
     - `purged_goal` is the key of its goal if that goal was purged, and otherwise ''.
@@ -218,6 +218,10 @@ _TEXTS: Final = f"""SELECT * FROM (SELECT item, key, at_us, position, author, fi
     FROM history WHERE position > ? AND turn = '' AND author != '{NODE}'
         AND field IN ('comment', 'created', 'title', 'body', 'undo') ORDER BY position)
     WHERE text GLOB '*-[0-9]*' OR text LIKE '%refuse%'"""
+"""Selects the texts written outside turns that may have an item's key or the word "refuse".
+
+The text of a filing is the title and the first body, so that a later edit hides no mention.
+"""
 
 
 def _mentions(tables: Tables, ids: set[str], since: int) -> dict[str, list[Mention]]:
@@ -244,7 +248,7 @@ class _Parts:
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
-        self._since: int | None = None
+        self._since: int | None = None  # the position from which `_moved` is complete
         self._moved: dict[str, list[str]] = {}  # the ids of former parts, by their goal's id
 
     def of(self, goal: Item) -> Iterator[Part]:
@@ -279,6 +283,7 @@ class _Parts:
         )
         comments = []
         if closing is not None and not closing.turn:
+            # A person has closed it. Their comments since the last change by a turn may say why.
             turn_changes = _history_where(
                 tables, id, f"turn != '' AND position < {closing.position}"
             )
@@ -299,7 +304,7 @@ def _goals(tables: Tables, item: Item, acts: Sequence[Act]) -> tuple[tuple[Membe
     If an agent moves the item away from a goal, that goal still counts: otherwise the agent could
     escape an objection there. A person's move ends all former goals.
     """
-    moves: list[Act] = []
+    moves: list[Act] = []  # the last move by a person, and the agents' moves since then
     for act in acts:
         moves = [*moves, act] if act.turn else [act]
     goals, purged = [], ""
@@ -376,7 +381,11 @@ _CHANGES: Final = f"""SELECT change.*, coalesce(said.text, ''), coalesce(said.an
     LEFT JOIN comment AS said ON field = 'comment' AND said.item = ?1
         AND said.number = CAST(new AS INT)
     ORDER BY position, change.n"""
-"""The next comment of a person to whom a question is open counts as its answer."""
+"""Selects an item's latest changes outside turns, and its holds, each with two more columns.
+
+The first is a comment's text. The second says whether the comment is an answer: it names a
+question, or it is its author's next comment after a question to them that is still open.
+"""
 
 
 def _changes(tables: Tables, id: str, after: int) -> list[Change]:
@@ -391,30 +400,32 @@ def _blockers(
     tables: Tables, item: Item, links: Sequence[Act], parts: _Parts
 ) -> Iterator[Blocking]:
     """Yield each item that has ever blocked this one, by replaying the changes of its links."""
+    # All of these are by the blocker's id.
     blockers: dict[str, Item] = {}
-    by_people: set[str] = set()
-    unlinkings: dict[str, Act | None] = {}
-    linked_at: dict[str, int] = {}
-    linkings: dict[str, Act] = {}
+    linked_by_people: set[str] = set()
+    unlinkings: dict[str, Act | None] = {}  # None while it is linked
+    linked_at: dict[str, int] = {}  # the position of a person's last link, or else of the first
+    last_links: dict[str, Act] = {}
     for act in links:
+        # `old` has the keys that the act has removed, and `new` those that it has added.
         for keys, is_link in ((act.old, False), (act.new, True)):
             for blocker in filter(None, (find(tables, key) for key in keys.split(", ") if key)):
                 blockers[blocker.id] = blocker
                 unlinkings[blocker.id] = None if is_link else act
                 if is_link and (not act.turn or blocker.id not in linked_at):
                     linked_at[blocker.id] = act.position
-                if is_link or blocker.id not in linkings:
-                    linkings[blocker.id] = act
+                if is_link or blocker.id not in last_links:
+                    last_links[blocker.id] = act
                 if is_link and not act.turn:
-                    by_people.add(blocker.id)
+                    linked_by_people.add(blocker.id)
     for id, blocker in blockers.items():
         states = _history_where(tables, blocker.id, "field IN ('created', 'state')")
         reopenings = [one for one in states if not one.turn and one.old in ("done", "dropped")]
         assigned_by_people = _history_where(tables, blocker.id, "field = 'assignee' AND turn = ''")
         yield Blocking(
             key=blocker.key,
-            is_persons=id in by_people or bool(reopenings),
-            raised=max([linkings[id], *reopenings], key=lambda one: one.position),
+            is_persons=id in linked_by_people or bool(reopenings),
+            raised=max([last_links[id], *reopenings], key=lambda one: one.position),
             assignees=(blocker.assignee, *(one.new for one in assigned_by_people[-1:])),
             closing=None if blocker.open else states[-1],
             unlinking=unlinkings[id],
