@@ -263,7 +263,7 @@ FORMS = {
         "seat.js Acts", at("/seats/dev"), ("Send a message",), "Message", ("Send a message",),
         tasks),
     "signal": Form(
-        "waits.js SignalForm", waiting_task, ("Send the signal",), "Your answer", ("Send",),
+        "waits.js SignalForm", waiting_task, ("Give the answer",), "Your answer", ("Send",),
         answer, once=True),
     "restore": Form(
         "page-acts.js RestoreFromTrash", trashed_page, ("Restore",), "Title", ("Restore",),

@@ -15,7 +15,9 @@ const TEXTS = 200;
 const TEXT_CHARS = 120;
 const VALUE_BYTES = 2 ** 20;
 
-const KINDS = [["text", "Text"], ["true", "Yes (true)"], ["false", "No (false)"], ["json", "A number, or other JSON"]];
+const KINDS = [["text", "Text"], ["true", "Yes"], ["false", "No"], ["json", "A number, or data as JSON"]];
+const KIND_HINT = "Choose the kind that the code expects. Yes and No need no text, and send true and false.";
+const VALUE_HINT = "Type the exact words or number that the code expects. It cannot be empty.";
 
 function valueOf({ kind, value }) {
   if (kind === "text") return value;
@@ -26,7 +28,7 @@ function valueOf({ kind, value }) {
   } catch {
     throw wrong('This is not JSON. Write a number, or such as {"approved": true}, or choose Text.');
   }
-  if (parsed === null) throw wrong("A signal cannot be null.");
+  if (parsed === null) throw wrong("The answer cannot be null.");
   return parsed;
 }
 
@@ -36,39 +38,44 @@ function SignalForm({ handle, id, text, name, onClose }) {
     const [{ note }] = await act("task.signal", { handle, id, name, value: valueOf(values) });
     if (note) throw new Error(`Not sent: ${note}`);
   }
-  return html`<${Confirm} title="Send the signal “${name}”" draft="signal ${handle} ${id} ${name}"
+  return html`<${Confirm} title="Give the answer “${name}”" draft="signal ${handle} ${id} ${name}"
     label="Send" initial=${{ kind: "text" }} run=${run} onClose=${onClose}
-    onDone=${() => notify(`${nameOf(handle)} has the signal, and goes on`)}>
+    onDone=${() => notify(`${nameOf(handle)} has your answer`)}>
     ${({ values }) => html`<p>
-        ${nameOf(handle)} waits for this answer in the middle of its work on${" "}
-        ${text ? html`“<bdi>${text}</bdi>” (<bdi>${id}</bdi>)` : html`<bdi>${id}</bdi>`}.
-        It goes on as soon as you send it. You can answer only once, and cannot take it back.
+        ${nameOf(handle)} cannot finish its work on${" "}
+        ${text ? html`“<bdi>${text}</bdi>”` : html`<bdi>${id}</bdi>`} while it waits for this answer. Its code has
+        named the answer “<bdi>${name}</bdi>”, but gives no question to show here.
       </p>
       <p class="banner">
-        Send it only if you were told what “<bdi>${name}</bdi>” asks and how to answer it. Otherwise click Cancel:
-        the work just goes on waiting, and the developer of ${nameOf(handle)} knows who answers.
+        If you do not know the question, click Cancel: nothing is sent, and the work keeps waiting. Then ask the person
+        who wrote the code of ${nameOf(handle)} what the signal “<bdi>${name}</bdi>” of <bdi>${id}</bdi> expects.
       </p>
-      <${SelectField} label="Kind of answer" name="kind" options=${KINDS} />
+      <${SelectField} label="Kind of answer" name="kind" options=${KINDS} hint=${KIND_HINT} />
       ${["text", "json"].includes(values.kind) &&
-      html`<${TextField} label="Your answer" name="value" rows=${2} required maxbytes=${VALUE_BYTES} />`}`}
+      html`<${TextField} label="Your answer" name="value" rows=${2} required maxbytes=${VALUE_BYTES}
+        hint=${VALUE_HINT} />`}
+      <p>
+        Send ends this wait and gives your answer to the code, which decides what happens next, also after a No. Only
+        the first answer counts, and you cannot take it back.
+      </p>`}
   <//>`;
 }
 
 function Wait({ wait: { kind, name, until, colleagues }, onSignal }) {
   const time = until && html`<${Time} at=${until} short />`;
   const text = {
-    signal: html`Waits for the signal “<bdi>${name}</bdi>”: an answer that the agent's code needs to go on. The code
-      gives only this name and no question, and your inbox does not ask for it. Ask the agent's developer whether you or
-      a program should send it.
-      ${time && html` It waits until ${time} at most, and then does what its developer has set for that case.`}`,
+    signal: html`Waits for an answer named “<bdi>${name}</bdi>”, which you or a program can give. A chat message does
+      not count as that answer. The agent's code gives no question to show here: if you do not know it, ask the person
+      who wrote that code.
+      ${time && html` If no answer comes by ${time}, the wait ends, and the code decides what to do without one.`}`,
     sleep: html`Waits until ${time}, and then goes on by itself`,
     consult: `Waits for an answer from ${colleagues.map(nameOf).join(", ")}`,
   }[kind];
   return html`<p class="wait">
     <span>${text}</span>
     ${useOperator() && kind === "signal" &&
-    html`<button type="button" aria-label="Send the signal ${name}" onClick=${() => onSignal(name)}>
-      Send the signal
+    html`<button type="button" aria-label="Give the answer ${name}" onClick=${() => onSignal(name)}>
+      Give the answer…
     </button>`}
   </p>`;
 }

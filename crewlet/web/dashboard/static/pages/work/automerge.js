@@ -11,7 +11,7 @@ const REFRESH_S = 5;
 const MERGE_STATES = {
   merges: ["good", "Merges by itself", "once its check passes"],
   asks: ["warn", "Will ask", "before it merges any code"],
-  held: ["bad", "Merge held", "until a person allows it. That does not stop the work"],
+  held: ["bad", "Merge held", "until a person allows it"],
 };
 const MEANING = "What you have written so far is instruction. Merge the work when it passes.";
 
@@ -67,8 +67,8 @@ export function ItemAutomerge({ item }) {
     <${MergeState} item=${item} why=${merge.state === "merges" ? "" : merge.detail} />
     ${merge.state === "held" && !plan?.waits &&
     html`<p class="muted small">
-      A no counts only against the merge: the agent may finish the work, and you then decide again. To end the work
-      too, set the state to Dropped.
+      A no or a hold applies only to merging the code. It does not cancel the item, so the agent may go on working on
+      it. If you do not want the work at all, set the state to Dropped.
     </p>`}
     ${isOn && html`<span><b>Automerge</b> is set by <${Name} handle=${merge.automerge} /></span>${button}`}
     ${!isOn && !plan?.waits && html`${button}<p class="muted small">${hint}</p>`}
