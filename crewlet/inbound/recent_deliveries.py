@@ -52,8 +52,10 @@ def dedup_key(vendor: str, delivery: str) -> str:
 class RecentDeliveries:
     """The deliveries that this node remembers in memory, in place of rows in the store.
 
-    A node skips those rows only while every other routing node's session has ended. A node with a
-    new session therefore first reads the recent `inbound_delivery` events.
+    A node skips those rows only while every other routing node's session has ended. So when this
+    node starts a session, recent deliveries may be missing from the store: another node, or its own
+    last process, may have routed them alone. It learns of them from the `inbound_delivery` events,
+    which every routed delivery leaves, before it answers `has`.
     """
 
     def __init__(
@@ -63,10 +65,11 @@ class RecentDeliveries:
         self._leases = leases
         self._clock = clock
         self._node_id = node_id
-        self._until: OrderedDict[str, float] = OrderedDict()  # when each delivery is forgotten
+        self._expiry_by_key: OrderedDict[str, float] = OrderedDict()  # in monotonic time
         self._sessions: dict[str, tuple[int, bool]] = {}  # by node: its epoch, and if it has ended
-        self._alone = False
-        self._stored_until = 0.0  # up to then the store may have deliveries that are not known here
+        self._routes_alone = False
+        # Up to then, the store may have deliveries that are not in memory.
+        self._check_store_until = 0.0
         # The epoch of the session that has read the events.
         self._loaded_for_epoch: int | None = None
         self._loading: asyncio.Task[None] | None = None
@@ -80,21 +83,26 @@ class RecentDeliveries:
             await asyncio.wait({self._loading})
             if self._loaded_for_epoch != epoch:
                 raise BrokerError("the recent deliveries could not be read")
-        return self._until.get(key, 0.0) > self._clock.monotonic()
+        return self._expiry_by_key.get(key, 0.0) > self._clock.monotonic()
 
     def may_be_stored(self) -> bool:
         """Whether a delivery that is not known here must be looked for in the store."""
-        return not self._is_alone() or self._clock.monotonic() < self._stored_until
+        self._refresh_sessions()
+        return not self._routes_alone or self._clock.monotonic() < self._check_store_until
 
     def add(self, key: str) -> bool:
-        """Remember a routed delivery if that is enough. Return True if it must be stored."""
-        return not (self._is_alone() and self._remember(key, KEPT_S))
+        """Remember a routed delivery if this node routes alone and has room for it.
+
+        Return whether it was added. If not, the caller must write it to the store.
+        """
+        self._refresh_sessions()
+        return self._routes_alone and self._remember(key, KEPT_S)
 
     async def stop(self) -> None:
         await cancel_and_wait(self._loading)
 
-    def _is_alone(self) -> bool:
-        """Whether this is the only node with a session that routes webhooks."""
+    def _refresh_sessions(self) -> None:
+        """If the nodes' sessions have changed, work out again whether only this node routes."""
         rows = self._leases.sessions()
         sessions = {one.node: (one.epoch, one.released) for one in rows}
         if sessions != self._sessions:
@@ -103,23 +111,22 @@ class RecentDeliveries:
             members = (member_of(one) for one in rows if not one.released)
             routers = [one.id for one in members if not one.roles or "ingress" in one.roles]
             self._sessions = sessions
-            self._alone = routers == [self._node_id]
-        return self._alone
+            self._routes_alone = routers == [self._node_id]
 
     def _expect_stored(self) -> None:
         """Note that for the next KEPT_S the store may have deliveries that are not in memory."""
-        self._stored_until = self._clock.monotonic() + KEPT_S
+        self._check_store_until = self._clock.monotonic() + KEPT_S
 
     def _remember(self, key: str, left_s: float) -> bool:
         """Keep a delivery in memory for `left_s`. Return False if there is no room."""
         now = self._clock.monotonic()
-        until = self._until
-        while until and next(iter(until.values())) <= now:
-            until.popitem(last=False)
-        if len(until) >= MAX_IN_MEMORY:
+        expiries = self._expiry_by_key
+        while expiries and next(iter(expiries.values())) <= now:
+            expiries.popitem(last=False)
+        if len(expiries) >= MAX_IN_MEMORY:
             self._expect_stored()
             return False
-        until[key] = max(now + left_s, until.pop(key, 0.0))
+        expiries[key] = max(now + left_s, expiries.pop(key, 0.0))
         return True
 
     async def _load(self, epoch: int) -> None:
@@ -128,12 +135,14 @@ class RecentDeliveries:
         with suppress(BrokerError):
             async for page in self._broker.retained(topics.event(types.INBOUND_DELIVERY), since):
                 for body in page:
-                    self._loaded(body)
+                    self._remember_event(body)
             self._loaded_for_epoch = epoch
 
-    def _loaded(self, body: bytes) -> None:
+    def _remember_event(self, body: bytes) -> None:
         """Remember the delivery of one `inbound_delivery` event, unless it is too old."""
-        self._expect_stored()  # a queued delivery is stored later than its timestamp says
+        # A delivery that has waited in the router's mailbox was stored later than its timestamp
+        # says. Its row may therefore still be in the store when it looks too old here.
+        self._expect_stored()
         with suppress(msgspec.MsgspecError):
             one = _decoder.decode(body)
             at = one.timestamp if one.timestamp.tzinfo else one.timestamp.replace(tzinfo=UTC)

@@ -1,11 +1,11 @@
-"""Decides whether a node applies a record of a state log to its copy, drops it, or keeps it.
+"""Decides whether a node applies a record of a state log to its database, drops it, or retains it.
 
-Every fact is as of the record's own position, so all nodes decide alike. A record is retained for
-later if this build cannot read it.
+Every fact is as of the record's own position, so all nodes decide alike.
 
-A retained record is judged again when a later build can read it. It then gets the verdict that it
-got on the nodes that could read it at once, because each later record that could change one of its
-facts was retained behind it (`footprint`).
+A node whose build is too old to read a record retains it: it sets the record aside, and judges it
+again after an upgrade. Until then it also retains each later record whose `footprint` overlaps that
+of a retained one. So the facts stay as they were, and the record gets the same verdict as on the
+nodes that could read it at once.
 """
 
 from collections.abc import Mapping
@@ -34,14 +34,23 @@ type Verdict = Literal[
 ]
 """What to do with a record. Only `apply` changes the domain's rows.
 
-`abandoned` and `overtaken`: it is from an earlier generation, which was given up or has ended.
-`foreign`: it is from a generation that this copy does not know. `evicted`: its writer is evicted.
-`deleted`: its subject was deleted for good.
+The record is dropped, and its writer refuses the write (DROPS):
+- `abandoned`: it is from an earlier generation of the log, which a later one has declared given up.
+- `overtaken`: it is from any other earlier generation, and arrived after the next had begun. The
+  two differ only in the error that the caller gets.
+- `evicted`: the node that wrote it is evicted.
+- `deleted`: its subject was deleted for good.
 
-`retain`: keep it for later. `halt`: it can be neither applied nor retained, so the applier stops.
+The record is skipped:
+- `copy`: it is a duplicate, whose operation is in the ledger of results. The writer returns that
+  result.
+- `expired`: its operation is too old for the ledger to tell if it is a duplicate. The write fails.
+- `raced`: what its writer had read has changed since. The writer decides again.
 
-`copy`: its operation is already in the ledger of results. `expired`: the operation is too old for
-the ledger to tell. `raced`: what its writer had read has changed since.
+The record cannot be judged here:
+- `retain`: it is set aside, and the applier goes on.
+- `halt`: it can be neither applied nor retained, so the applier stops.
+- `foreign`: it is from a generation that this node does not know, so the applier stops.
 """
 
 DROPS: Final = frozenset({"abandoned", "overtaken", "evicted", "deleted"})
@@ -50,7 +59,10 @@ HOUR_US: Final = 3600 * 10**6
 
 
 class LedgerEntry(Struct, frozen=True):
-    """What became of an operation. `result` is JSON: the domain's result, or its rejection."""
+    """What became of an operation. `result` is JSON: the domain's result, or its rejection.
+
+    `void` means that a writer has cancelled its attempts so far, not knowing if one would arrive.
+    """
 
     offset: Offset
     subject: str
@@ -67,13 +79,14 @@ class Facts(Struct, kw_only=True):
     - `readable` is true if this build knows the record's version.
     - `gate` is true if the record decides whether later ones count. If this build cannot read it,
       the applier stops instead of retaining it.
-    - `own_gate` is true for a gate of the log itself, such as an eviction. That is not retained
-      behind another record either.
-    - `meets_retained` is true if its `footprint` meets that of a retained record.
+    - `own_gate` is true for a gate that the log itself defines, such as an eviction, and false for
+      a domain's. Wherever another record would be retained, the applier stops at this one.
+    - `meets_retained` is true if the record's `footprint` overlaps that of a retained record.
     - `scope_unknown` is true if an earlier record is unreadable. That may be a gate, so no fact is
       certain.
     - `ledger` is the stored result of the record's operation, if there is one.
-    - `touched` has the current offset of each path among the record's `bases`.
+    - `touched` has the current offset of each path in the record's `bases`. Those are the paths
+      that its writer has read, each with the offset that it had then.
     """
 
     generation: int
@@ -113,8 +126,9 @@ def judge(record: Envelope, facts: Facts) -> Verdict:
         return "expired"
     if facts.ledger is not None and facts.ledger.verdict != "void":
         return "copy"
-    # The record was decided before its writer's readmission, or before its operation was voided.
-    # Its caller may have been told that it had no effect, so it must have none.
+    # `seen` is how far the writer had applied the log when it made the record. If that was before
+    # its readmission, or before the operation was voided, the caller may have been told that the
+    # write had no effect. So it must have none.
     if record.seen < facts.admitted or (facts.ledger and record.seen < facts.ledger.offset):
         return "raced"
     # The broker compares only the record's own subject. Whatever else the writer has read is
@@ -126,7 +140,9 @@ def judge(record: Envelope, facts: Facts) -> Verdict:
 
 
 def is_retained(record: Envelope, verdict: Verdict, facts: Facts) -> bool:
-    """Whether a record is kept for later. A dropped one is, if it would touch a retained path."""
+    """Whether a record is set aside, to be judged again later."""
+    # Even a dropped record advances the offsets of the paths in its `bases`. That could turn a
+    # retained record's verdict into `raced`, so it waits too. Without `bases` it advances nothing.
     return verdict == "retain" or (verdict in DROPS and facts.meets_retained and bool(record.bases))
 
 

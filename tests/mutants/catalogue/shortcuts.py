@@ -52,7 +52,7 @@ def other_groups_are_overlooked(patch: Patches) -> None:
 @TIER.fault(repeat("newcomer"), repeat("successor"), lines=(130,))
 def recent_deliveries_are_not_loaded(patch: Patches) -> None:
     """A new node does not learn what another one has routed without claims."""
-    patch.set(RecentDeliveries, "_loaded", lambda recent, body: None)
+    patch.set(RecentDeliveries, "_remember_event", lambda recent, body: None)
 
 
 @TIER.fault(repeat("survivor"), repeat("full"), lines=(130,))

@@ -1,8 +1,11 @@
-"""Decides which record a write to artifacts appends.
+"""Decides which record a write to artifacts appends to the state log.
 
-Each command has a `_scope` function, which names the paths that the write depends on, and a
-function that returns the record as a `Draft`, or `Unchanged`, or raises Rejected. The path CONTENT
-covers which blobs are in use.
+The log finds conflicts between writes by "paths", which work like the names of locks and are not
+paths of files. An artifact has one for its id and one for its key. The path CONTENT stands for the
+set of blobs that are in use.
+
+Each command has two functions. The first, `_*_scope`, returns the paths of the data that the
+second will read. The second returns the record as a `Draft`, or `Unchanged`, or raises Rejected.
 """
 
 from typing import Final
@@ -97,7 +100,7 @@ def _check_head(artifact: Artifact, args: AddVersion, author: str) -> None:
         raise Rejected("version_needed", why, version=head, owner=artifact.owner)
 
 
-def _scope(tables: Tables, args: OfArtifact) -> tuple[str, ...]:
+def _artifact_scope(tables: Tables, args: OfArtifact) -> tuple[str, ...]:
     return rows.scope_of(tables, args.artifact)
 
 
@@ -128,15 +131,20 @@ def _share(tables: Tables, args: SetShare, context: WriteContext) -> Draft:
     return _draft(records.SHARE, artifact, link)
 
 
-def _draft(kind: str, artifact: Artifact, body: Struct, *also: str) -> Draft:
-    scope = (*artifact.paths, *also)
+def _draft(kind: str, artifact: Artifact, body: Struct, *other_paths: str) -> Draft:
+    """Return a record that changes the artifact, and also the data at `other_paths`.
+
+    `scope` is what the record may change, and `rests_on` is what the command has read. If another
+    record changes the artifact first, the log skips this one and the command decides again.
+    """
+    scope = (*artifact.paths, *other_paths)
     return Draft(kind=kind, id=artifact.id, scope=scope, body=body, rests_on=artifact.paths)
 
 
 STAGE: Final = Command(DOMAIN, "stage", records.Stage, _content_scope, _stage)
 ADD_VERSION: Final = Command(DOMAIN, "add_version", AddVersion, _version_scope, _add_version)
-TRASH: Final = Command(DOMAIN, "trash", SetTrashed, _scope, _trash)
-PURGE: Final = Command(DOMAIN, "purge", OfArtifact, _scope, _purge)
-PURGE_AT_ONCE: Final = Command(DOMAIN, "purge_at_once", OfArtifact, _scope, _purge_at_once)
-SHARE: Final = Command(DOMAIN, "share", SetShare, _scope, _share)
+TRASH: Final = Command(DOMAIN, "trash", SetTrashed, _artifact_scope, _trash)
+PURGE: Final = Command(DOMAIN, "purge", OfArtifact, _artifact_scope, _purge)
+PURGE_AT_ONCE: Final = Command(DOMAIN, "purge_at_once", OfArtifact, _artifact_scope, _purge_at_once)
+SHARE: Final = Command(DOMAIN, "share", SetShare, _artifact_scope, _share)
 COLLECT: Final = Command(DOMAIN, "collect", records.Collect, _content_scope, _collect)

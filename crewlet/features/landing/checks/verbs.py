@@ -1,7 +1,8 @@
 """The operations with which a person sees an item's branches and diffs, and decides on a merge.
 
-`decide` is for work about which no approval request is open. An open request is a long run, and a
-person answers it through the operations on runs.
+When the node asks a person to approve a merge, it stores the request as a run that waits, with the
+id `approval-...`. The person answers that through the operations on runs. `decide` lets a person
+decide without being asked, as after a request has expired. It does not check for an open request.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -45,7 +46,7 @@ class OfItem(Struct, frozen=True, forbid_unknown_fields=True):
     """With `asked`, the branches are those that colleagues were asked for on the item."""
 
     key: str
-    asked: bool = False
+    asked: bool = False  # list the work that was delegated from the item, instead of its own
 
 
 class ReviewsOf(Struct, frozen=True, forbid_unknown_fields=True):
@@ -81,7 +82,7 @@ class Decision(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=Tr
     commit: str
     text: str
     automerge: bool = False
-    shown: str = ""
+    shown: str = ""  # a digest of the objections that the caller has read, from `crewlet review`
 
 
 @VERBS.add(
@@ -104,7 +105,9 @@ async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
     route="GET /reviews",
     about="What a person needs to decide on each merge that waits",
     row=Review,
-    title=lambda args: "review",  # with a title, the node looks up the person at its socket
+    # `reviews` needs to know which person calls. For an operation that only reads, the node maps a
+    # local caller's user name to a person only if the operation has a `title`.
+    title=lambda args: "review",
 )
 async def review(host: Host, args: ReviewsOf, caller: Caller) -> Rows:
     from crewlet.features.landing.checks.consent.reviews import reviews  # it imports the tracker
@@ -135,14 +138,10 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     consents = host.find(ConsentService)
     assert consents is not None
     # With `automerge`, the caller also consents to later work in the branch's conversations.
-    giver = await consents.giver(caller, handle=args.handle) if args.automerge else None
+    automerge_by = await consents.giver(caller, handle=args.handle) if args.automerge else None
     found = await _work_on(host, args.of)
     work = next((one for one in found if (one.seat, one.head) == (args.handle, args.commit)), None)
-    # Besides work that is ready, a person may stop work that has not been merged yet, and decide
-    # on work that is submitted to the forge. `verdict` is the person's answer, not a check's.
-    is_stop = verdict.answer != "yes" and work is not None and work.merges and work.is_unmerged
-    is_on_forge = work is not None and work.merges and work.state == "submitted"
-    if work is None or not (work.mergeable or work.approved or is_stop or is_on_forge):
+    if work is None or not _can_be_decided(work, is_yes=verdict.answer == "yes"):
         what = f"{args.commit[:7]!r} of {args.of[:MAX_QUOTED_CHARS]!r}"
         raise Refused("not_so", f"{what} is not ready to be merged; see `crewlet work show`")
     controllers = host.find(LandingControllers)
@@ -159,12 +158,13 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
             verdict = replace(verdict, at=host.clock.now())
         else:
             await consents.refuse(landing.seat, conversations_of(landing), verdict.by, verdict.at)
+        # A yes also brings back work that had passed its check, but was withdrawn or sent back.
         if verdict.answer == "yes" and landing.is_restorable:
             landing = await restore(controller, landing, args.of.upper(), args.commit)
         await controller.apply(landing, Decided(args.commit, landing.base, verdict))
-        for conversation in conversations_of(landing) if giver else ():
-            assert giver is not None
-            await consents.automerge_in(landing.seat, conversation, giver)
+        for conversation in conversations_of(landing) if automerge_by else ():
+            assert automerge_by is not None
+            await consents.automerge_in(landing.seat, conversation, automerge_by)
     except LogRefusal as error:
         raise refused(error) from None
     except Stale as error:
@@ -172,7 +172,7 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     note = effect(Request(kind="approval", tool=MERGE), verdict)
     if verdict.answer != "yes" and (warning := sentences.still_queued(landing)):
         note = f"refused. {warning}"
-    note += "; automerge is set" if giver else ""
+    note += "; automerge is set" if automerge_by else ""
     yield Done(target=args.handle, node=host.node_id, changed=True, note=note)
 
 
@@ -224,11 +224,25 @@ async def parts_diff(host: Host, args: PartsOf, caller: Caller) -> Rows:
         raise Refused("not_so", why) from None
 
 
+def _can_be_decided(work: Work, *, is_yes: bool) -> bool:
+    """Whether a person's yes, or else their refusal, can apply to the work in its present state."""
+    is_ready_for_approval = work.mergeable
+    is_already_approved = work.approved
+    if is_ready_for_approval or is_already_approved:
+        return True
+    if not work.merges:  # the seat's workspace is set to merge no work at all
+        return False
+    is_on_forge = work.state == "submitted"
+    # A person may stop any work that is not merged yet, even before it has passed its check.
+    return is_on_forge or (not is_yes and work.is_unmerged)
+
+
 async def _diff_range(host: Host, args: DiffOf) -> tuple[str, str, str]:
     """Return the two ends of the diff, and the name of a branch or ''.
 
     The name is given if the end is not pushed yet, so that only that branch's checkout has it.
     """
+    # `args.of` is the id of a request, which names its change, or else the key of an item.
     run = await host.runs.find(args.handle, args.of)
     if run and run.request and (change := publication_of(run.request.tool, run.request.arguments)):
         return change.start, change.tree or change.commit, change.branch if change.tree else ""

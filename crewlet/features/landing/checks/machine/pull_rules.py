@@ -1,7 +1,7 @@
 """The rules for work that is merged through a pull request: opening, following and ending it.
 
 Each function takes the branch's `Landing` and one input of pull_inputs.py, and returns the new one.
-No I/O.
+No I/O. An agent "claims" a commit by calling it finished, which sets `claimed_commit`.
 
 Such work is `submitted` where other work would be `approved`. The node pushes only approved work to
 the base, so it never goes around the pull request.
@@ -75,7 +75,7 @@ PUSH_DISPLAYED_WITHIN: Final = timedelta(minutes=5)
 """How long a pull request may take to show a push, before a person is asked."""
 
 
-def passed(landing: Landing, input: Passed) -> Landing:
+def after_passed_check(landing: Landing, input: Passed) -> Landing:
     """Decide what follows a passed check with `workspace.forge`: usually a pull request."""
     check_result = input.check_result
     landing = bots.after_answer(landing)
@@ -116,8 +116,8 @@ def passed(landing: Landing, input: Passed) -> Landing:
 def with_description(landing: Landing) -> Landing:
     """Keep the agent's answer as the pull request's description, if it has none yet.
 
-    The answer with the first claim that passes describes the change. Later ones tell only of
-    repairs.
+    The agent describes the change when it first calls the work finished and the check passes. Its
+    later answers tell only of repairs.
     """
     was_opened = pull_of(landing).state in ("open", "closed")
     if landing.description or was_opened or not (landing.is_claimed and landing.answer.strip()):
@@ -151,7 +151,7 @@ def without_pull(landing: Landing) -> Landing:
     return replace(landing, pull=None, approval=None if landing.has_pull else landing.approval)
 
 
-def counted_failure(landing: Landing, input: Failed) -> tuple[Landing, Failed]:
+def count_failure(landing: Landing, input: Failed) -> tuple[Landing, Failed]:
     """Count a check that has failed outside a turn, as after a move of the base.
 
     Return the landing and the failure. In two cases the failure goes to a person, and not to the
@@ -171,7 +171,7 @@ def counted_failure(landing: Landing, input: Failed) -> tuple[Landing, Failed]:
 # -- opening ---------------------------------------------------------------------------
 
 
-def _filed(landing: Landing, input: pull_inputs.Filed) -> Landing:
+def _attach_item(landing: Landing, input: pull_inputs.Filed) -> Landing:
     """Attach the new item. From now on, the work goes back to the agent in the item's turns."""
     _expect(landing, "submitted")
     origin = on_item(landing.last_turn.origin, input.item.key)
@@ -184,7 +184,7 @@ def _filed(landing: Landing, input: pull_inputs.Filed) -> Landing:
     return replace(requiring_approval(landing, sentences.OPENED_EARLY), claimed_commit=landing.head)
 
 
-def _opening(landing: Landing, input: pull_inputs.Opening) -> Landing:
+def _record_try_to_open(landing: Landing, input: pull_inputs.Opening) -> Landing:
     """Note a try to open the pull request, before the request is sent to the forge."""
     _expect(landing, "submitted")
     pull = pull_of(landing)
@@ -193,7 +193,7 @@ def _opening(landing: Landing, input: pull_inputs.Opening) -> Landing:
     return with_pull(landing, number=0, tries=pull.tries + 1, first_try=first, last_try=input.at)
 
 
-def _opened(landing: Landing, input: pull_inputs.Opened) -> Landing:
+def _record_opened_pull(landing: Landing, input: pull_inputs.Opened) -> Landing:
     if input.pull_request.number != pull_of(landing).number:
         landing = _note_replaced(landing)
     return with_pull(
@@ -209,7 +209,7 @@ def _note_replaced(landing: Landing) -> Landing:
     return with_pull(landing, replaced=(*pull.replaced, pull.number)[-MAX_HISTORY_ENTRIES:])
 
 
-def _reopened(landing: Landing, input: pull_inputs.Reopened) -> Landing:
+def _resume_reopened_pull(landing: Landing, input: pull_inputs.Reopened) -> Landing:
     """Resume work whose closed pull request is open again.
 
     If the agent had called the work finished, that counts again, unless the item has a comment or
@@ -229,16 +229,16 @@ def _reopened(landing: Landing, input: pull_inputs.Reopened) -> Landing:
     return submitted(replace(landing, items=items, claimed_commit=landing.head))
 
 
-def _title_changed(landing: Landing, input: pull_inputs.TitleChanged) -> Landing:
+def _record_title(landing: Landing, input: pull_inputs.TitleChanged) -> Landing:
     return with_pull(landing, title=input.title) if landing.has_pull else landing
 
 
-def _review_requested(landing: Landing, input: pull_inputs.ReviewRequested) -> Landing:
+def _record_review_request(landing: Landing, input: pull_inputs.ReviewRequested) -> Landing:
     _expect(landing, *FULLY_READ_STATES)
     return with_pull(landing, review_request=input.request)
 
 
-def _pull_detached(landing: Landing, input: pull_inputs.PullDetached) -> Landing:
+def _detach_pull(landing: Landing, input: pull_inputs.PullDetached) -> Landing:
     """Drop the pull request. Work that was left to it needs a new check."""
     landing = without_pull(landing)
     if landing.state not in ("submitted", "waiting"):
@@ -246,7 +246,7 @@ def _pull_detached(landing: Landing, input: pull_inputs.PullDetached) -> Landing
     return held(landing, Hold("check", "a check with the new `workspace`"))
 
 
-def _unreachable(landing: Landing, input: pull_inputs.Unreachable) -> Landing:
+def _wait_after_forge_error(landing: Landing, input: pull_inputs.Unreachable) -> Landing:
     """Note that the forge has failed, and call off the step that was due."""
     due = pull_of(landing).due
     # The step may fail each time for this branch alone, which must not hold up the queue.
@@ -264,9 +264,9 @@ def needs_full_read(landing: Landing) -> bool:
     return landing.pull is not None and (landing.state in FULLY_READ_STATES or landing.is_mergeable)
 
 
-def _snapshot_read(landing: Landing, input: pull_inputs.PullSnapshot) -> Landing:
+def _apply_snapshot(landing: Landing, input: pull_inputs.PullSnapshot) -> Landing:
     """Apply one read of the pull request, with its CI and reviews."""
-    _expect_read(landing)
+    _expect_needs_full_read(landing)
     landing = with_consent(landing, input.consent)
     if input.pull_request.head == landing.head and not input.pull_request.shows(landing.head):
         return _wait_until_head_shown(landing, input)
@@ -307,9 +307,9 @@ def _only_reviews(landing: Landing, snapshot: pull_inputs.PullSnapshot) -> Landi
     return with_pull(landing, due="fetch" if snapshot.pull_request.head in approved else "")
 
 
-def _fetched(landing: Landing, input: pull_inputs.Fetched) -> Landing:
+def _adopt_fetched_head(landing: Landing, input: pull_inputs.Fetched) -> Landing:
     """Take over a new head: the node's own merge with the base, or else a person's push."""
-    _expect_read(landing)
+    _expect_needs_full_read(landing)
     if input.old != landing.head:
         raise Stale(f"the branch is at {landing.head[:7]} now")
     old = head_of(landing)
@@ -318,7 +318,7 @@ def _fetched(landing: Landing, input: pull_inputs.Fetched) -> Landing:
     if commit == landing.head:
         return landing
     new = submitted(with_new_work(landing, input.work))
-    if commit == old.update:
+    if commit == old.update:  # the node has pushed this commit to bring in the base
         return _after_base_update(landing, new)
     new = replace(new, why_needs_person=sentences.FOREIGN, foreign_commit=commit)
     return with_head(new, is_foreign=True)
@@ -339,21 +339,21 @@ def _after_base_update(landing: Landing, new: Landing) -> Landing:
     )
     if landing.check is not None and landing.check.tested == new.head:
         new = with_check(new, replace(landing.check, head=new.head))
-    opinion = None if landing.open_review else landing.agent_review
-    return with_pull(replace(carried_over(landing, new), agent_review=opinion), head=head)
+    kept_review = None if landing.open_review else landing.agent_review
+    return with_pull(replace(carried_over(landing, new), agent_review=kept_review), head=head)
 
 
-def _postponed(landing: Landing, input: pull_inputs.Postponed) -> Landing:
+def _handle_postponed_merge(landing: Landing, input: pull_inputs.Postponed) -> Landing:
     """Handle a merge that the forge has not carried out at once."""
     _expect(landing, "submitted")
     if input.result.outcome == "rebase":
-        return _not_rebased(
+        return _fail_for_rebase_conflict(
             landing, agent_can_fix=input.snapshot is not None and input.snapshot.retries > 0
         )
     return queue.after_postponing(landing, input)
 
 
-def _not_rebased(landing: Landing, *, agent_can_fix: bool) -> Landing:
+def _fail_for_rebase_conflict(landing: Landing, *, agent_can_fix: bool) -> Landing:
     """Fail work that the forge cannot rebase, and send it to the agent or a person.
 
     The node's own check cannot find this, because it tests a merge and not a rebase.
@@ -377,7 +377,7 @@ def _not_rebased(landing: Landing, *, agent_can_fix: bool) -> Landing:
     return with_effects(with_pull(replace(landing, fixer="agent"), conflicts=conflicts + 1), Wake())
 
 
-def _ended(landing: Landing, input: pull_inputs.Ended) -> Landing:
+def _record_close_or_merge(landing: Landing, input: pull_inputs.Ended) -> Landing:
     """Record that the pull request was closed or merged, by the node or by a person."""
     found = input.pull_request
     if found.state == "closed":
@@ -427,7 +427,7 @@ def _closed_at(landing: Landing, input: pull_inputs.Ended) -> datetime | None:
     return max(filter(None, (landing.refused_at, approved_at, noticed_at)), default=None)
 
 
-def _expect_read(landing: Landing) -> None:
+def _expect_needs_full_read(landing: Landing) -> None:
     if not needs_full_read(landing):
         raise Stale(f"the work is {landing.state}")
 
@@ -439,17 +439,17 @@ def _expect(landing: Landing, *states: State) -> None:
 
 
 RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
-    pull_inputs.Filed: _filed,
-    pull_inputs.Opening: _opening,
-    pull_inputs.Opened: _opened,
-    pull_inputs.Reopened: _reopened,
-    pull_inputs.TitleChanged: _title_changed,
-    pull_inputs.ReviewRequested: _review_requested,
-    pull_inputs.PullSnapshot: _snapshot_read,
-    pull_inputs.Fetched: _fetched,
-    pull_inputs.Postponed: _postponed,
+    pull_inputs.Filed: _attach_item,
+    pull_inputs.Opening: _record_try_to_open,
+    pull_inputs.Opened: _record_opened_pull,
+    pull_inputs.Reopened: _resume_reopened_pull,
+    pull_inputs.TitleChanged: _record_title,
+    pull_inputs.ReviewRequested: _record_review_request,
+    pull_inputs.PullSnapshot: _apply_snapshot,
+    pull_inputs.Fetched: _adopt_fetched_head,
+    pull_inputs.Postponed: _handle_postponed_merge,
     pull_inputs.Dequeued: queue.after_dequeuing,
-    pull_inputs.Ended: _ended,
-    pull_inputs.Unreachable: _unreachable,
-    pull_inputs.PullDetached: _pull_detached,
+    pull_inputs.Ended: _record_close_or_merge,
+    pull_inputs.Unreachable: _wait_after_forge_error,
+    pull_inputs.PullDetached: _detach_pull,
 }

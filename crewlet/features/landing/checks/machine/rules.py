@@ -285,7 +285,7 @@ def _passed(landing: Landing, input: inputs.Passed) -> Landing:
     if (unreviewed := reviewer_rules.held_for_review(landing, input)) is not None:
         return unreviewed
     if input.has_forge:
-        return pull_rules.passed(landing, input)
+        return pull_rules.after_passed_check(landing, input)
     return _apply_ruling(pull_rules.without_pull(landing), input)
 
 
@@ -335,7 +335,7 @@ def _failed(landing: Landing, input: inputs.Failed) -> Landing:
     if landing.state in ENDED_STATES:
         return landing if input.fixer == "agent" else _report_to_turn_only(landing, check_result)
     if landing.has_pull and not input.in_turn:
-        landing, input = pull_rules.counted_failure(landing, input)
+        landing, input = pull_rules.count_failure(landing, input)
     was_asked = landing.state == "failed" and landing.fixer == "person"
     rechecks = 0 if input.in_turn else landing.rechecks + 1
     new = replace(with_state(landing, "failed"), fixer=input.fixer, rechecks=rechecks)
@@ -503,8 +503,8 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.Stranded: leftover_rules.ask_about_stranded,
     inputs.LeftOver: leftover_rules.mark_left_over,
     inputs.Cleared: leftover_rules.forget_unmerged,
-    inputs.Reverted: undo_rules.reverted,
-    inputs.UndoFiled: undo_rules.filed,
-    inputs.Reapplied: undo_rules.reapplied,
+    inputs.Reverted: undo_rules.record_revert,
+    inputs.UndoFiled: undo_rules.attach_item,
+    inputs.Reapplied: undo_rules.record_reapplied_commit,
     **pull_rules.RULES,
 }

@@ -142,7 +142,7 @@ def with_missing_approvals(landing: Landing, snapshot: PullSnapshot) -> Landing:
     needs_approval = landing.check is not None and isinstance(
         ruling(landing, facts_of(landing, snapshot)), AskPerson
     )
-    vetoes = tuple(
+    stored_requests = tuple(
         ChangeRequest(one.person or one.by, one.may_approve_merge, one.is_disabled)
         for one in change_requests
     )
@@ -153,7 +153,7 @@ def with_missing_approvals(landing: Landing, snapshot: PullSnapshot) -> Landing:
         landing,
         needs_review=why,
         needs_approval=needs_approval,
-        change_requests=vetoes,
+        change_requests=stored_requests,
         objections=objectors,
     )
 
@@ -176,9 +176,9 @@ def _note_ci_and_comments(landing: Landing, snapshot: PullSnapshot) -> Landing:
         return landing
     expects_ci = pull.has_ci or any(job.is_ci for job in (*snapshot.jobs, *snapshot.base_jobs))
     is_green = all(job.state == "green" for job in snapshot.jobs)
-    is_silent = not snapshot.jobs and (expects_ci or pull.compared.has_ci_files)
+    is_ci_missing = not snapshot.jobs and (expects_ci or pull.compared.has_ci_files)
     head = head_of(landing)
-    green_since = (head.green_since or snapshot.at) if is_green and not is_silent else None
+    green_since = (head.green_since or snapshot.at) if is_green and not is_ci_missing else None
     landing = with_head(landing, since=head.since or snapshot.at, green_since=green_since)
     if snapshot.pull_request.mergeability != "unknown":
         landing = with_head(
@@ -211,27 +211,31 @@ def _new_commits(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     return None if is_known else with_pull(landing, due="fetch")
 
 
-def _failed(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
+def _stay_failed_unless_ci_recovered(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Leave failed work alone, unless a person has run CI again and it is green now."""
     if landing.state != "failed":
         return None
     has_failed_ci = (
         landing.check is not None and landing.check.on_forge and landing.check.reason == "check"
     )
-    was_asked = landing.fixer == "person" and has_failed_ci
-    if was_asked and head_of(landing).green_since and not _agents_objections(landing, snapshot):
+    waits_for_person = landing.fixer == "person" and has_failed_ci
+    if (
+        waits_for_person
+        and head_of(landing).green_since
+        and not _agents_objections(landing, snapshot)
+    ):
         return _with_next_step(with_head(landing, was_returned=False), "check", "its check")
     return landing
 
 
-def _held(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
+def _wait_for_hold(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Wait for a hold, such as an open question, unless a person has approved in spite of it."""
     if snapshot.hold is None or approval_overrides(landing, snapshot.hold, on_forge=True):
         return None
     return landing if landing.state == "declined" else held(landing, snapshot.hold)
 
 
-def _declined(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
+def _stay_declined(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Spend no further check on work that a person has refused."""
     return (
         landing
@@ -240,7 +244,7 @@ def _declined(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     )
 
 
-def _unchecked(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
+def _run_missing_check(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Have the work checked. That also finds a conflict, and sends it back."""
     has_conflict = pull_of(landing).compared.conflicts and not snapshot.is_checked
     if has_conflict or landing.work.verdict != "passed":
@@ -320,12 +324,12 @@ def _changes_requested(landing: Landing, snapshot: PullSnapshot) -> Landing | No
     return waiting_for_person(landing, f"a new review by {listed(people)}") if people else None
 
 
-def _awaits_answer(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
+def _wait_for_answer(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Change nothing while a person has been asked, and has not approved."""
     return landing if landing.state != "submitted" and not landing.approved_by else None
 
 
-def _queued(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
+def _wait_for_forge_queue(landing: Landing, snapshot: PullSnapshot) -> Landing | None:
     """Wait while the pull request is in the forge's own merge queue."""
     if (since := head_of(landing).queued_since) is None:
         return None
@@ -368,10 +372,10 @@ def _blocked_by_protection(landing: Landing, snapshot: PullSnapshot) -> Landing 
 CONDITIONS: Final[tuple[Callable[[Landing, PullSnapshot], Landing | None], ...]] = (
     _draft_or_other_base,
     _new_commits,
-    _failed,
-    _held,
-    _declined,
-    _unchecked,
+    _stay_failed_unless_ci_recovered,
+    _wait_for_hold,
+    _stay_declined,
+    _run_missing_check,
     _red_ci,
     _agents_review,
     bots.send_reviews_to_agent,
@@ -379,8 +383,8 @@ CONDITIONS: Final[tuple[Callable[[Landing, PullSnapshot], Landing | None], ...]]
     _hidden_check,
     _needless_waiver,
     _changes_requested,
-    _awaits_answer,
-    _queued,
+    _wait_for_answer,
+    _wait_for_forge_queue,
     _new_settings,
     _blocked_by_protection,
 )

@@ -52,7 +52,10 @@ MAX_OUTDATED_REQUESTS: Final = 20
 """How many ids of replaced requests to merge a landing remembers."""
 
 MAX_ACTS: Final = 50
-"""How many approvals and stops, and how many refused commits, a landing remembers."""
+"""How many approvals and stops a landing remembers."""
+
+MAX_REMEMBERED_COMMITS: Final = 50
+"""How many refused commits, and how many that have passed earlier, a landing remembers."""
 
 MAX_QUOTED_CHARS: Final = 6000
 """How much a request quotes of all objections together."""
@@ -142,7 +145,8 @@ def with_act(landing: Landing, act: Act) -> Landing:
 def with_refusal(landing: Landing) -> Landing:
     """Note the head as refused, so that `automerge` never merges its change."""
     return replace(
-        landing, refused=tuple(dict.fromkeys((*landing.refused, landing.head)))[-MAX_ACTS:]
+        landing,
+        refused=tuple(dict.fromkeys((*landing.refused, landing.head)))[-MAX_REMEMBERED_COMMITS:],
     )
 
 
@@ -156,12 +160,12 @@ def refused_commits(landing: Landing, consent: Consent) -> tuple[str, ...]:
     refusals = (one for one in consent.acts if one.effect == "no")
     before = ([commit for commit, at in passes if at <= refusal.at] for refusal in refusals)
     meant = (commits[-1] for commits in before if commits)
-    return tuple(dict.fromkeys((*landing.refused, *meant)))[-MAX_ACTS:]
+    return tuple(dict.fromkeys((*landing.refused, *meant)))[-MAX_REMEMBERED_COMMITS:]
 
 
 def _passes(landing: Landing) -> tuple[tuple[str, datetime], ...]:
     last = [(landing.head, landing.passed.at)] if landing.passed else []
-    return (*landing.earlier_passes, *last)[-MAX_ACTS:]
+    return (*landing.earlier_passes, *last)[-MAX_REMEMBERED_COMMITS:]
 
 
 def without_voided_approval(landing: Landing, consent: Consent) -> Landing:

@@ -1,9 +1,9 @@
-"""The rules for a revert that the node makes at a person's command, and for the work's return.
+"""The rules for reverting merged work at a person's command, and for reapplying it later. No I/O.
 
-A revert is a branch like any other, with a tracker item of its own. These rules only begin its
-landing: `reverted` takes the revert's commit, and `filed` its item. Once the landing has both, the
-person's command counts as the approval. If the revert has a conflict or fails its check, no agent
-is told to fix it until a person asks for that. No I/O.
+The node makes the revert on a branch, and files a tracker item for it. These rules record both in
+the branch's `Landing`, whose field `undo` holds the person's command. That command then counts as
+the approval, and the revert is checked and merged like any other branch. If it has a conflict or
+fails its check, no agent is told to fix it until a person asks for that.
 """
 
 from msgspec.structs import replace
@@ -19,7 +19,7 @@ from crewlet.features.landing.checks.machine.landing import (
     RecordUndo,
 )
 from crewlet.features.landing.checks.machine.transitions import (
-    MAX_ACTS,
+    MAX_REMEMBERED_COMMITS,
     approved,
     on_item,
     requiring_approval,
@@ -39,11 +39,14 @@ def may_start_again(landing: Landing) -> bool:
     return landing.is_nodes_revert and landing.state in ("failed", "passed", "waiting", "declined")
 
 
-def reverted(landing: Landing, input: inputs.Reverted) -> Landing:
+def record_revert(landing: Landing, input: inputs.Reverted) -> Landing:
     """Take the node's revert as the landing's work. It goes on once it has an item."""
     if landing.head and not may_start_again(landing):
         raise inputs.Stale(f"the work is {landing.state}")
+    # No agent's turn has made the revert, so the command stands in for one. It is trusted, because
+    # it comes from a person of the company, and not from an outsider's message.
     last_turn = replace(landing.last_turn, began=input.undo.at, is_trusted=True)
+    # `starts` records where the branch left the base, so that its own commits can be told apart.
     landing = replace(
         landing, undo=input.undo, base=input.base, starts=(input.start,), last_turn=last_turn
     )
@@ -55,12 +58,13 @@ def reverted(landing: Landing, input: inputs.Reverted) -> Landing:
     )
 
 
-def filed(landing: Landing, input: inputs.UndoFiled) -> Landing:
+def attach_item(landing: Landing, input: inputs.UndoFiled) -> Landing:
     """Make the revert the work of its new item, so that a turn there gets its branch."""
     if landing.undo is None or landing.items:
         return landing
     origin = on_item(Origin(turn_id=landing.id), input.item.key)
     conversation = origin.conversation_identity
+    # As in `record_revert`, the command stands in for a turn.
     last_turn = LastTurn(
         origin=origin, conversation=conversation, began=landing.undo.at, is_trusted=True
     )
@@ -88,12 +92,16 @@ def _approve_or_ask(landing: Landing) -> Landing:
     # An approval overrides only the objections that its giver was shown. The command shows none, so
     # an objection on the revert's item still holds the merge.
     approval = Act(effect="yes", by=undo.by, at=undo.at, commit=landing.head, shown_act_ids=())
+    # An agent sets `claimed_commit` by calling its work finished. Here the node does that itself.
     landing = with_approval(replace(landing, claimed_commit=landing.head), approval)
     return approved(landing, sentences.said_yes(landing), in_turn=False)
 
 
-def reapplied(landing: Landing, input: inputs.Reapplied) -> Landing:
-    """Note the undone change as refused, so that `automerge` merges only another one."""
+def record_reapplied_commit(landing: Landing, input: inputs.Reapplied) -> Landing:
+    """Record the commit with which the node puts a reverted change back on its item's branch."""
+    # A person has had this change reverted, so the commit counts as refused. Otherwise `automerge`
+    # could merge the same change again before the agent has repaired it.
     return replace(
-        landing, refused=tuple(dict.fromkeys((*landing.refused, input.commit)))[-MAX_ACTS:]
+        landing,
+        refused=tuple(dict.fromkeys((*landing.refused, input.commit)))[-MAX_REMEMBERED_COMMITS:],
     )
