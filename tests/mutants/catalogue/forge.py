@@ -112,7 +112,7 @@ def a_yes_counts_from_its_copy(patch: Patches) -> None:
 )
 def a_commit_erases_a_wait(patch: Patches) -> None:
     """A person says to wait, the agent commits, and `auto` merges."""
-    patch.set(approvals, "_with_objections", lambda row, reviews, seen: row)
+    patch.set(approvals, "_suspend_auto_merge_if_voided", lambda row, reviews, seen: row)
 
 
 @TIER.fault(f"{WORD}an_edit_of_a_comment_is_a_later_word[True]", lines=(1314,))
