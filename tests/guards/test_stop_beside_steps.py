@@ -25,4 +25,6 @@ async def test_a_stopped_turn_is_not_tried_again_for_its_steps(outcome, instead,
     runner = SimpleNamespace(
         _call_handler=AsyncMock(return_value=outcome), _end_steps=AsyncMock(return_value=instead)
     )
-    assert await TurnRunner._call_with_steps(runner, MagicMock(), None) == wanted
+    attempt = MagicMock()
+    attempt.context.used_steps.explained = lambda outcome: outcome
+    assert await TurnRunner._call_with_steps(runner, attempt, None) == wanted

@@ -163,6 +163,6 @@ async def test_only_a_model_without_a_conversation_goes_on_with_a_task(
 
 @pytest.mark.parametrize(("left_at", "since"), [("10:00", "10:00"), (None, "09:00")])
 def test_a_removed_seats_branch_waits_since_it_was_left_or_last_changed(left_at, since):
-    row = Mock(id="l1", unmerged="abc", left_at=left_at, changed_at="09:00")
-    row.source.origin.turn_id = "t"
-    assert branches.need_of(row, has_seat=False).since == since
+    landing = Mock(id="l1", unmerged_commit="abc", left_over_at=left_at, changed_at="09:00")
+    landing.last_turn.origin.turn_id = "t"
+    assert branches.need_of(landing, has_seat=False).since == since
