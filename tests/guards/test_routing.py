@@ -44,7 +44,7 @@ class Recent:
     def add(self, key):
         if self.alone:
             self.keys.add(key)
-        return not self.alone
+        return self.alone
 
 
 async def node(bench=None, iam=True, people=None, **parts):
