@@ -14,8 +14,8 @@ FAILPOINT = "upgrade_after_step:1=kill"
 
 MAKE_STREAMS = """
 import asyncio, sys
-from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.dial import Address
+# The module that defines Address differs between releases, but each one's client imports it.
+from crewlet.broker.jetstream.client import Address, JetStreamBroker
 
 async def main(*urls):
     broker = JetStreamBroker(Address(urls, name="release"), replicas=len(urls), patience_s=60)
