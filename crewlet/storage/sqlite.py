@@ -69,6 +69,19 @@ def open_writer(path: Path) -> apsw.Connection:
     return db
 
 
+def finish_copy(path: Path) -> None:
+    """Write the checksums of a new copy, made by `VACUUM INTO` or by the backup API.
+
+    SQLite writes checksums only once the file has its first page. A copy that is larger than the
+    cache gets that page last, so its other pages would count as damaged.
+    """
+    with contextlib.closing(apsw.Connection(str(path), apsw.SQLITE_OPEN_READWRITE)) as db:
+        if HAS_CHECKSUMS and db.reserve_bytes() == CHECKSUM_BYTES:
+            db.pragma("checksum_verification", False)
+            db.pragma("journal_mode", "OFF")  # a copy that fails is thrown away
+            db.execute("VACUUM")
+
+
 def open_reader(path: Path, *, cache_kib: int, statements: int = 100) -> apsw.Connection:
     db = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY, statementcachesize=statements)
     try:

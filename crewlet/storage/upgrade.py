@@ -44,6 +44,7 @@ def _convert(path: Path, draft: Path) -> None:
         sqlite.create_private(draft)
         db.reserve_bytes(reserve=sqlite.CHECKSUM_BYTES)
         db.execute("VACUUM INTO ?", (str(draft),))
+    sqlite.finish_copy(draft)
     sqlite.open_writer(draft).close()  # turns the write-ahead log on again
     disk.flush([draft])
     draft.replace(path)

@@ -18,6 +18,7 @@ def copy_day(source: Path, target: Path) -> None:
     with contextlib.closing(apsw.Connection(str(source), flags=apsw.SQLITE_OPEN_READONLY)) as db:
         db.set_busy_timeout(sqlite.BUSY_MS)
         db.execute("VACUUM INTO ?", (str(target),))
+    sqlite.finish_copy(target)
 
 
 def restored_folder(data: Path, node: str) -> Path:

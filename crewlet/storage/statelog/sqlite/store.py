@@ -321,6 +321,8 @@ def _copy_to(tables: ReadTables, path: Path) -> Checkpoint:
         with contextlib.closing(apsw.Connection(str(partial))) as target:
             with target.backup("main", tables.db, "main") as copy:
                 copy.step()
+        sqlite.finish_copy(partial)
+        with contextlib.closing(apsw.Connection(str(partial))) as target:
             target.pragma("journal_mode", "DELETE")
             checkpoint = schema.checkpoint(ReadTables(target))
         partial.replace(path)
