@@ -107,8 +107,12 @@ class Fleet:
             raise
         return self
 
-    async def __aexit__(self, *_: object) -> None:
+    async def __aexit__(self, error: object, *_: object) -> None:
         await self.close()
+        if error is None:
+            # A node refills a file that it has set aside, so no other check notices the damage.
+            broken = [line for node in self.nodes for line in node.logged("record_broken")]
+            assert not broken, f"no fault damages a history, but a node has logged: {broken[:5]}"
 
     async def _open(self) -> None:
         company = self._write_company()

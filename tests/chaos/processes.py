@@ -175,6 +175,11 @@ class NodeProcess:
     def words(self) -> str:
         return self.log.read_text(errors="replace")[-2000:] if self.log.exists() else "no log"
 
+    def logged(self, event: str) -> list[str]:
+        """The log lines of this event, from all of the node's processes."""
+        lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
+        return [line for line in lines if f'"event": "{event}"' in line]
+
     # -- what it recorded -------------------------------------------------------------
 
     def lines(self) -> list[dict[str, Any]]:
