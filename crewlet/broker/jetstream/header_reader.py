@@ -12,7 +12,9 @@ from typing import Any, Final
 import msgspec
 
 from crewlet.broker.jetstream import receipts
+from crewlet.broker.jetstream.state_logs.follower import EARLY_PAUSE_S, EARLY_PULLS
 from crewlet.broker.jetstream.wire.api import CALL_TIMEOUT_S, Api, ApiError, StreamMessage
+from crewlet.broker.jetstream.wire.connection import NoResponders
 from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
 
@@ -52,6 +54,14 @@ class HeaderReader:
         return found
 
     async def _page(self, stream: str, name: str) -> list[StreamMessage]:
+        """A cluster confirms a new consumer before each server knows the way to it."""
+        for _ in range(EARLY_PULLS):
+            with contextlib.suppress(NoResponders):
+                return await self._pull(stream, name)
+            await asyncio.sleep(EARLY_PAUSE_S)
+        return await self._pull(stream, name)
+
+    async def _pull(self, stream: str, name: str) -> list[StreamMessage]:
         connection = self._api.connection
         arrived: asyncio.Queue[NatsMessage] = asyncio.Queue()
         inbox = connection.new_inbox()
@@ -74,6 +84,8 @@ async def _collect(arrived: asyncio.Queue[NatsMessage], stream: str) -> list[Str
                 message = await arrived.get()
             if message.headers.get("Status") in ("404", "408"):  # no further message is stored
                 return page
+            if message.headers.get("Status") == "503":
+                raise NoResponders(f"no server answers for {stream}; try again later")
             # A delivery's reply subject has its sequence numbers. `turn` is that of
             # the consumer, counted from 1, so a gap means that a message was lost.
             receipt = receipts.read(message.reply)
