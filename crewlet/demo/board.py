@@ -14,6 +14,7 @@ from typing import Any, Final
 type Json = dict[str, Any]
 
 FIRST_NUMBER: Final = 12
+DOCS_ITEM: Final = "Write down which screens we support"
 
 FILES: Final = {
     "docs/devices.md": "Every page works on screens from 320 px.",

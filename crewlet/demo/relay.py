@@ -8,10 +8,9 @@ from typing import Final
 
 import structlog
 
-from crewlet.demo.board import Board, Json, Refused
+from crewlet.demo.board import DOCS_ITEM, Board, Json, Refused
 from crewlet.demo.deliveries import describe
 from crewlet.demo.webhooks import post
-from crewlet.demo.work_script import DOCS_ITEM
 from crewlet.errors import CrewletError
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.service import StateLogService

@@ -13,9 +13,9 @@ from typing import Any, Final
 from msgspec import Struct
 
 from crewlet.agents.prompt import TITLES
-from crewlet.demo.board import Json
+from crewlet.demo.board import DOCS_ITEM, Json
 from crewlet.demo.step import Step, reply
-from crewlet.demo.work_script import DOCS_ITEM, work_step
+from crewlet.demo.work_script import work_step
 from crewlet.events import types
 
 CSS: Final = "signup.css"

@@ -5,10 +5,9 @@ Each turn begins by reading the item, so a turn that is run again repeats no ste
 
 from typing import Final
 
-from crewlet.demo.board import Json
+from crewlet.demo.board import DOCS_ITEM, Json
 from crewlet.demo.step import Step, reply
 
-DOCS_ITEM: Final = "Write down which screens we support"
 PAGE: Final = "Supported screens"
 SCREENS: Final = {"phone": 320, "tablet": 768, "laptop": 1280}
 

@@ -29,8 +29,13 @@ from crewlet.company.secret import Secret
 from crewlet.sources import fields
 from crewlet.sources.body import loads
 from crewlet.sources.mattermost.posts import POSTED, REACTED
-from crewlet.web.mattermost_feed import LONGEST_WAIT_S, FeedStatus, MattermostFeed, NodeServices
-from crewlet.web.mattermost_feed import PostReceiver as PostReceiver
+from crewlet.web.mattermost_feed import (
+    LONGEST_WAIT_S,
+    FeedStatus,
+    MattermostFeed,
+    NodeServices,
+    PostReceiver,
+)
 
 PATH: Final = "/api/v4/websocket"
 FRAME_BYTES: Final = 6 * 1024 * 1024

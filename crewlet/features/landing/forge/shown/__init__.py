@@ -9,7 +9,6 @@ import unicodedata
 from typing import Final
 
 from crewlet.features.landing.forge.markup import printable
-from crewlet.features.landing.forge.shown import page, source
 
 _BLANKS: Final = re.compile(
     "[\u034f\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2065\u3164\ufe00-\ufe0f\uffa0\ufff0-\ufff8"
@@ -23,6 +22,8 @@ _NOT_ASCII: Final = re.compile("([^\x00-\x7f])\ufe0f?[\u200c\u200d]?")
 
 def as_shown(text: str, vendor: str = "") -> str:
     """Return Markdown without what its page hides. Without a vendor, either forge may hide it."""
+    from crewlet.features.landing.forge.shown import page, source  # markdown-it is slow to import
+
     may_be_gitea = vendor != "github"
     html = source.as_html(text, may_be_gitea=may_be_gitea)
     return visible(page.text_of(html, may_be_gitea=may_be_gitea)).strip("\n")
