@@ -13,7 +13,6 @@ Begin with `node`, which starts and stops everything. `core` and `parts` build w
 It may import any package but `cli` and `testing`. No feature imports it.
 """
 
-from crewlet.node.console.foreground import run_foreground
 from crewlet.node.node import Node
 
-__all__ = ["Node", "run_foreground"]
+__all__ = ["Node"]

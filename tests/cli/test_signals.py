@@ -58,9 +58,9 @@ def run_foreground(company, node, data, port, quiet, **named):
             time.sleep(0.01)  # signal.pause() misses a signal that comes just before it
         print("asked", flush=True)
     return 0
-module = types.ModuleType("crewlet.node")
+module = types.ModuleType("crewlet.node.console.foreground")
 module.run_foreground = run_foreground
-sys.modules["crewlet.node"] = module
+sys.modules["crewlet.node.console.foreground"] = module
 from crewlet.cli.entry import main
 main()
 """

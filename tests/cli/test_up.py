@@ -29,9 +29,9 @@ class FakeMain:
 @pytest.fixture
 def main(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> FakeMain:
     fake = FakeMain()
-    module = types.ModuleType("crewlet.node")
+    module = types.ModuleType("crewlet.node.console.foreground")
     module.run_foreground = fake  # type: ignore[attr-defined]
-    monkeypatch.setitem(sys.modules, "crewlet.node", module)
+    monkeypatch.setitem(sys.modules, "crewlet.node.console.foreground", module)
     monkeypatch.setattr(early, "_received", [])
     monkeypatch.delenv("CREWLET_DATA", raising=False)
     monkeypatch.chdir(tmp_path)

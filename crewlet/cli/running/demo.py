@@ -46,7 +46,7 @@ def demo(crash: bool, data: Path, out: Output) -> int:
             return _crash(Path(folder), out)
     if quiet := out.format != "table":
         out.one(encode({"pid": os.getpid(), "data": str(data.resolve())}))
-    from crewlet.node import run_foreground
+    from crewlet.node.console.foreground import run_foreground
 
     if (stopped := stop_was_asked()) is not None:
         return stopped

@@ -81,7 +81,7 @@ def up(
     if out.format != "table":
         out.one(encode({"pid": os.getpid(), "data": str(data.resolve())}))
         quiet = True
-    from crewlet.node import run_foreground
+    from crewlet.node.console.foreground import run_foreground
 
     if (stopped := stop_was_asked()) is not None:
         return stopped

@@ -1,0 +1,32 @@
+"""Most of a start is spent on imports, so a node loads a large library only when it needs it."""
+
+import subprocess
+import sys
+from importlib.util import find_spec
+
+import pytest
+
+UNUSED = ("httpx2", "markdown_it", "websockets")
+PROGRAM = """
+import asyncio, sys
+from pathlib import Path
+from crewlet import Node
+from crewlet.company import parse_company
+
+async def main():
+    company = parse_company("{name: T, project: ENG, roles: [{name: dev}]}")
+    async with Node(company, turn=lambda turn: "", data=Path(sys.argv[1]), web=False) as node:
+        await node.request("dev", "Hello")
+
+asyncio.run(main())
+import crewlet.node.console.foreground
+print(*sys.modules)
+"""
+
+
+@pytest.mark.real
+@pytest.mark.quick
+def test_a_node_with_a_python_handler_loads_no_library_for_models_forges_or_chats(tmp_path):
+    assert all(map(find_spec, UNUSED))
+    loaded = subprocess.check_output([sys.executable, "-c", PROGRAM, tmp_path], text=True).split()
+    assert not set(UNUSED) & set(loaded)
