@@ -25,6 +25,28 @@ STEPS: Final[tuple[Step, ...]] = (
     *FEATURE_STEPS,
 )
 
+WARNINGS: Final = (
+    "If a script reads the table of `crewlet work ls`, use `-o json`: the table has a new column.",
+    "If you read the report's `verdict` or a branch's `state`, expect `undone` beside `merged`.",
+    "If you wait for an erasure whose `state` is `done`, also stop at `partial`.",
+    "If you read `not_quoted` of `GET /reviews`, or `goal`, `event_id`, `shown_at`, `is_own`, "
+    "`is_in_thread` or `automerge` of an open branch, use a review's `words` and "
+    "`GET /work/KEY/consent`.",
+    "If you look for the text `(said no)` in a review's `words`, read `is_no`.",
+    "If you read the JSON of a pydantic model with aliases from a task, read the aliases as keys.",
+    "If a handler catches `CancelledError` before its work is done, raise it again: a result "
+    "after the timeout now counts.",
+    "If your own handler or a program uses a free model, give it a `price` under `models`: a "
+    "budget in USD charges a guessed price otherwise.",
+    "If you keep files of your own in `programs/HANDLE` of the data folder, take them out: it is "
+    "deleted 30 days after its last run.",
+    "If you read `turn_completed` of a seat that does not reflect, read `agent_turn_completed`.",
+    "If a NATS client of your own replays `CREWLET_EVENTS`, keep a durable consumer on it.",
+    "If you watch the log for `item_chased`, `fold_postponed`, `window_not_embedded`, "
+    "`claim_not_written` or `claim_unreadable`, take their new names from the changelog.",
+)
+"""The breaks in users' own code and scripts, which no check or error can point out."""
+
 
 def convert_files(data: Path) -> None:
     """Convert what this node alone stores. Each node does so, after the fleet's steps."""

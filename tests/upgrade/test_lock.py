@@ -1,6 +1,8 @@
 """One node migrates while the others wait, and none serves before the last step. Virtual time."""
 
 import asyncio
+import re
+from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
@@ -14,7 +16,7 @@ from crewlet.broker.upgrade import Step
 from crewlet.broker.upgrade.lock import MigrationLock
 from crewlet.broker.upgrade.migration import Migration
 from crewlet.errors import StoreUnavailable
-from crewlet.node.upgrade import STEPS
+from crewlet.node.upgrade import STEPS, WARNINGS
 from tests.node.test_older_nodes import make_node
 from tests.upgrade.steps import mark_as_old
 
@@ -180,3 +182,26 @@ def test_a_node_runs_each_step_once_before_it_has_a_seat():
     assert shown[: len(STEPS) + 2] == ["migration_started", *titles, "migration_finished"]
     assert shown.count("migration_started") == 1
     assert len({step.name for step in STEPS}) == len(STEPS)
+
+
+@pytest.mark.certifies(4386)
+@pytest.mark.parametrize("is_old", [True, False])
+def test_only_the_start_that_migrates_warns_of_the_breaks_without_an_error(is_old):
+    async def main():
+        fleet = await Fleet().made_old() if is_old else Fleet()
+        for _ in range(2):
+            async with make_node(fleet.broker, "n1", PROTOCOL):
+                pass
+
+    with capture_logs() as logs:
+        run_virtual(main)
+    warned = [line["advice"] for line in logs if line["event"] == "behaviour_changed"]
+    assert warned == (list(WARNINGS) if is_old else [])
+
+
+@pytest.mark.certifies(4386)
+def test_each_break_without_an_error_in_the_changelog_has_its_warning():
+    changelog = (Path(__file__).parents[2] / "CHANGELOG.md").read_text()
+    table = changelog.partition("`behaviour_changed`")[2].split("\n\n")[1]
+    for row, warning in zip(table.splitlines()[2:], WARNINGS, strict=True):
+        assert all(name in warning for name in re.findall(r"`.*?`", row.split("|")[1])), row

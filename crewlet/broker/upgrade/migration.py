@@ -62,6 +62,7 @@ class Migration:
     - `ttl_s` is the lifetime of a lease.
     - `seal` identifies the node's data folder on this boot of its host.
     - `alone` is true if no other node can reach the broker.
+    - `warnings` are logged by the node that finishes the migration.
     """
 
     broker: CompanyBroker
@@ -73,6 +74,7 @@ class Migration:
     ttl_s: float
     seal: str = ""
     alone: bool = False
+    warnings: Sequence[str] = ()
 
     async def run(self) -> None:
         """Return when no older node runs and the data has the current format.
@@ -141,6 +143,8 @@ class Migration:
             reached("upgrade_after_step_stored")
         await lock.release()
         log.warning("migration_finished", took_s=round(self.clock.monotonic() - began, 1))
+        for advice in self.warnings:
+            log.warning("behaviour_changed", advice=advice)
 
     async def _run(self, lock: MigrationLock, step: Step, title: str) -> None:
         """Run the step for as long as the lock can be renewed."""
