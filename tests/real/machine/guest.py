@@ -156,7 +156,8 @@ def service():
     sh = ordinary_user("acme")
     if not (sh.folder / "company.yaml").exists():
         sh(NEW_COMPANY)
-        sh("sed -i 's/memory_mb: .*/memory_mb: 8192/' company.yaml")  # more than the machine has
+        # More than the machine has, so that the kernel ends the command, and not the sandbox.
+        sh(r"sed -i 's/^  merge:/  memory_mb: 8192\n&/' company.yaml; grep memory_mb company.yaml")
         install_service(sh)
         sh("crewlet work new job-memory --assignee dev")
         assert sh.merged("job-memory") == "137"
