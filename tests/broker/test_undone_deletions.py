@@ -182,7 +182,7 @@ def test_a_running_owner_gets_nothing_that_another_node_deleted(tmp_path, no_cle
                 await delete(other)
             await kill()
             assert await answered(partial(stored, owner, DEV.topic))
-            await until(lambda: attachment.box.maybe_deleted)
+            await until(lambda: attachment.box.reader.maybe_deleted)
             assert await first_after_a_new_message(owner, attachment) == b"new"
 
     asyncio.run(play())
