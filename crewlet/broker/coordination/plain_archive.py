@@ -58,8 +58,8 @@ class PlainArchive:
     async def list(self, bucket: Bucket, prefix: str = "") -> Sequence[Entry]:
         return await self._store.list(bucket, prefix)
 
-    async def watch(self, bucket: Bucket, prefix: str, listener: Heard) -> Watch:
-        return await self._store.watch(bucket, prefix, listener)
+    async def watch(self, bucket: Bucket, prefix: str, heard: Heard) -> Watch:
+        return await self._store.watch(bucket, prefix, heard)
 
     async def record(self, bucket: Bucket, rows: Mapping[str, bytes], fence: Fence) -> None:
         await self._store.record(bucket, rows, fence)

@@ -308,10 +308,10 @@ class MemoryStateLogs:
         return appended
 
     async def follow(
-        self, stream: str, after: int, listener: Heard, doubt: Callable[[], None]
+        self, stream: str, after: int, heard: Heard, doubt: Callable[[], None]
     ) -> MemoryFollower:
         await self._read(stream)
-        follower = MemoryFollower(self._logs, stream, after, listener, doubt)
+        follower = MemoryFollower(self._logs, stream, after, heard, doubt)
         self._followers = [one for one in self._followers if one.open] + [follower]
         return follower
 

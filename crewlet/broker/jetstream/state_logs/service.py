@@ -122,7 +122,7 @@ class JetStreamLogs:
         return await self._requests.run("append", stream, attempt, within_s, append_refusal)
 
     async def follow(
-        self, stream: str, after: int, listener: Heard, doubt: Callable[[], None]
+        self, stream: str, after: int, heard: Heard, doubt: Callable[[], None]
     ) -> JetStreamFollower:
         async def attempt(left_s: float) -> JetStreamFollower:
             name = f"{FOLLOWER_PREFIX}{secrets.token_hex(8)}"
@@ -133,7 +133,7 @@ class JetStreamLogs:
                 if error.code in NOT_YET:
                     raise NotYet(str(error)) from error
                 raise
-            return JetStreamFollower(self._connection, info, after, listener, doubt)
+            return JetStreamFollower(self._connection, info, after, heard, doubt)
 
         follower = await self._requests.run("follow", stream, attempt, CALL_TIMEOUT_S)
         self._followers = [one for one in self._followers if one.open] + [follower]
