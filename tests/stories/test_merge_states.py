@@ -59,6 +59,14 @@ def test_a_command_names_the_items_that_it_holds_or_frees(crew):
 
 
 @pytest.mark.quick
+@pytest.mark.certifies(3588)
+def test_the_word_yes_is_told_its_effect_where_it_approves_nothing(crew):
+    key = crew.file("dev", automerge=True)
+    printed = crew.run("work", "comment", key, "yes")
+    assert f"crewlet: {key} will now ask you. Automerge has ended for {key}." in printed
+
+
+@pytest.mark.quick
 @pytest.mark.certifies(3587)
 def test_a_list_agrees_with_a_fresh_reading_after_each_kind_of_change(crew):
     shop = crew.shop

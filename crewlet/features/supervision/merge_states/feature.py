@@ -90,7 +90,8 @@ class NodeStates(MergeStates):
     @override
     async def watch(self, verb: str, args: Mapping[str, object]) -> Effect | None:
         text = str(args.get("text", ""))
-        if text == "yes":  # the command's own note says what an approval does
+        is_approval = verb == "workspace.decide" or str(args.get("run_id")).startswith("approval-")
+        if is_approval and text == "yes":  # the command's own note says what an approval does
             return None
         if verb == "send" and not args["automerge"]:
             has_keys = mentions.keys_of(text, self._host.company())
