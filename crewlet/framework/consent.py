@@ -45,10 +45,13 @@ class Consents(ABC):
         """Store that the person `by` has acted on an item. Return whether there is such an item."""
 
     @abstractmethod
-    async def touch_named(self, text: str, by: str, event_id: str, own: str = "") -> None:
+    async def touch_named(
+        self, text: str, by: str, event_id: str, own: str = "", *, automerge: bool = False
+    ) -> None:
         """Store a note or an answer of the person `by` on each open item whose key it names.
 
-        The event `event_id` has the text. `own` is the conversation that gets the act anyway.
+        The event `event_id` has the text, if any. `own` is the conversation that gets the act
+        anyway. If the answer gives `automerge`, only the keys that it refuses count.
         """
 
     @abstractmethod

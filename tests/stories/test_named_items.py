@@ -64,6 +64,23 @@ def test_a_note_to_another_turn_holds_the_item_that_it_names(crew):
     assert f"{key} must wait" in outcome
 
 
+@pytest.mark.quick
+@pytest.mark.certifies(3585)
+def test_an_answer_to_the_worker_of_a_run_holds_the_item_that_it_names(crew):
+    crew.suspends = True
+    crew.shop.call("send", handle="lead", text="do file:ada", conversation="plans")
+    (waiting,) = crew.shop.wait(lambda: crew.shop.call("run.ls", handle="lead"))
+    run = {"handle": "lead", "run_id": waiting["run_id"]}
+    crew.shop.call("run.ask", **run, text="Shall I go on?")
+
+    def answer(key):
+        crew.shop.call("run.answer", **run, text=f"Go on, but {key} must wait")
+
+    assert outcome_after(crew, 1, answer)[1]
+    crew.shop.call("run.answer", handle="dev", run_id=crew.requests()[0]["id"], text="yes")
+    crew.shop.wait(crew.is_merged)
+
+
 @pytest.mark.certifies(3585)
 @pytest.mark.parametrize("vendor", ["slack", "mattermost"])
 def test_a_refusal_in_a_chat_is_a_no_for_the_item_that_it_names(vendor):

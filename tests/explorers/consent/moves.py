@@ -293,7 +293,7 @@ class Moves:
         reads = sorted(name for name, one in names.items() if one.route.startswith("GET "))
         verb = self.pick(*ACTIONS) if self.pick(True, True, False) else self.pick(*reads)
         if self.one_in(4):
-            self._play("answer", self.person(), self.words(), **self.maybe(2, automerge=True))
+            self._play("answer", self.person(), self.text(), **self.maybe(2, automerge=True))
         elif not names[verb].sends_events:
             about = {"seat": self.pick(*AGENTS), "key": self.item(), "text": self.words()}
             self._play("operate", self.person(), verb, ACTIONS.get(verb, "harmless"), **about)

@@ -311,3 +311,11 @@ def test_a_chats_work_waits_for_the_blocker_of_an_item_that_its_turn_has_claimed
     ask.finish()
     (branch,) = ask.read("workspace.branches", key="ENG-1")
     assert not ask.is_merged("dev/plans") and "ENG-2" in branch["waits_for"]
+
+
+def test_a_refusal_in_an_answer_counts_although_the_answer_gives_automerge(auto):
+    auto.file("ada", assignee="dev")
+    auto.send("ada", "lead/plans", "Plan the week")
+    auto.call("lead", "ask_person", question="Anything else?")
+    auto.answer("ada", "crewlet refuse ENG-1", automerge=True)
+    assert outcome(auto, "ENG-1") == "asks"

@@ -71,9 +71,11 @@ class ConsentService(Consents):
             await self.recorder.record_on_item(item.id, self._objection(operation, by))
         return item is not None
 
-    async def touch_named(self, text: str, by: str, event_id: str, own: str = "") -> None:
+    async def touch_named(
+        self, text: str, by: str, event_id: str, own: str = "", *, automerge: bool = False
+    ) -> None:
         company = self._host.company()
-        keys = mentions.keys_of(text, company) if company.has_merges else {}
+        keys = mentions.keys_of(text, company, is_yes=automerge) if company.has_merges else {}
         # `is_no` says that the text refuses that item. The conversation `own` gets the act anyway,
         # so its item is skipped unless it is refused.
         others = {key: is_no for key, is_no in keys.items() if is_no or f"{TRACKER}:{key}" != own}
