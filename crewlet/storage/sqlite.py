@@ -17,6 +17,7 @@ WAL_BYTES: Final = 32 * 2**20
 CHECKPOINT_PAGES: Final = 4000
 
 CHECKSUM_BYTES: Final = 8
+_CHECKSUM_VFS: Final = "cksmvfs"
 
 
 def _load_checksums() -> bool:
@@ -73,13 +74,23 @@ def finish_copy(path: Path) -> None:
     """Write the checksums of a new copy, made by `VACUUM INTO` or by the backup API.
 
     SQLite writes checksums only once the file has its first page. A copy that is larger than the
-    cache gets that page last, so its other pages would count as damaged.
+    cache gets that page last, so its other pages would count as damaged. Each page is therefore
+    written again, in order. `VACUUM` would do that through a second copy in the temporary folder.
     """
     with contextlib.closing(apsw.Connection(str(path), apsw.SQLITE_OPEN_READWRITE)) as db:
-        if HAS_CHECKSUMS and db.reserve_bytes() == CHECKSUM_BYTES:
-            db.pragma("checksum_verification", False)
-            db.pragma("journal_mode", "OFF")  # a copy that fails is thrown away
-            db.execute("VACUUM")
+        if not HAS_CHECKSUMS or db.reserve_bytes() != CHECKSUM_BYTES:
+            return
+        page_size = db.pragma("page_size")
+    flags = apsw.SQLITE_OPEN_MAIN_DB | apsw.SQLITE_OPEN_READWRITE
+    summing = apsw.VFSFile(_CHECKSUM_VFS, str(path), [flags, 0])
+    try:
+        with path.open("rb") as unchecked:
+            for offset in range(0, path.stat().st_size, page_size):
+                # A bytearray, because the checksum is put into the buffer itself.
+                summing.xWrite(bytearray(unchecked.read(page_size)), offset)
+        summing.xSync(apsw.SQLITE_SYNC_NORMAL)
+    finally:
+        summing.xClose()
 
 
 def open_reader(path: Path, *, cache_kib: int, statements: int = 100) -> apsw.Connection:

@@ -46,3 +46,22 @@ def test_the_file_of_an_earlier_release(tmp_path):
         db.execute(FILL)
     add_checksums(tmp_path)
     assert_whole(tmp_path / "old.db")
+
+
+class FullTemporaryFolder(apsw.VFS):
+    def xOpen(self, name, flags):
+        if name is None:
+            raise apsw.FullError("no room for a temporary file")
+        return super().xOpen(name, flags)
+
+
+def test_a_copy_needs_no_room_in_the_temporary_folder(tmp_path):
+    with contextlib.closing(sqlite.open_writer(tmp_path / "day.db")) as db:
+        db.execute(FILL)
+        db.execute("VACUUM INTO ?", (str(tmp_path / "copy.db"),))
+    full = FullTemporaryFolder("full", base="", makedefault=True)
+    try:
+        sqlite.finish_copy(tmp_path / "copy.db")
+    finally:
+        full.unregister()
+    assert_whole(tmp_path / "copy.db")
