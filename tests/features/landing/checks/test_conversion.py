@@ -1,13 +1,22 @@
 """The records of 0.3.1 become landings once, before any landing is used."""
 
+from asyncio import sleep
+
 import pytest
 from msgspec.structs import replace
 
+from actors.admin import Refused
 from crewlet.agents.conversation.log_store import digest_of
+from crewlet.features.landing.checks.consent.watch import LineageWatch
+from crewlet.features.landing.checks.lineage.reader import read_consent
+from crewlet.features.landing.checks.machine import inputs
+from crewlet.features.landing.checks.machine.consent import Consent
+from crewlet.features.landing.checks.machine.landing import Hold
 from crewlet.features.landing.checks.upgrade.feature import _Conversion
 from crewlet.features.landing.checks.upgrade.step import PENDING, WORK
 from tests.features.landing.checks.exploration import finding, work
-from tests.features.landing.checks.test_controller import controller_of, in_shop, offer
+from tests.features.landing.checks.test_controller import controller_of, in_shop, offer, say, state
+from tests.features.work.wakes.scene import ADA
 
 PASSED = replace(work("1"), branch="crewlet/dev/eng-1", check=finding("passed", "1"))
 
@@ -56,5 +65,45 @@ def test_a_record_does_not_replace_a_landing():
         landing = await offer(team)
         (kept,) = await convert(team, replace(landing.work, head="0", check=None))
         assert (kept.state, kept.head, kept.request) == ("waiting", "1", landing.request)
+
+    in_shop(test)
+
+
+STOP = "Do not merge ENG-1"
+
+
+async def as_left_by_0_11_0(team, monkeypatch, *, is_quoted):
+    """Convert a landing whose request was opened after STOP was written on another item."""
+    controller = controller_of(team)
+    monkeypatch.setattr(LineageWatch, "refresh_request", lambda *_, **__: sleep(0))
+    landing = await offer(team)
+    await team.new(by=ADA, assignee="ada", body=STOP)
+    consent = await read_consent(controller.host, landing, exact=True) if is_quoted else Consent()
+    await controller.apply(landing, inputs.Held(Hold("check", "its check")))
+    passed = inputs.Passed(finding("passed", "1"), "ask", in_turn=True, consent=consent)
+    await controller.apply(landing, passed)
+    stored, revision = await controller.store.read(landing.id)
+    old = replace(stored, quoted_objections=None, act_shown_at={})
+    await controller.store.write(stored, old, revision)
+    (landing,) = await convert(team)
+    return landing
+
+
+@pytest.mark.certifies(3514)
+def test_an_old_request_does_not_cover_an_earlier_act_that_it_has_not_quoted(monkeypatch):
+    async def test(team):
+        landing = await as_left_by_0_11_0(team, monkeypatch, is_quoted=False)
+        with pytest.raises(Refused, match=STOP):
+            await say(team, landing, "yes")
+        assert await state(team) == "waiting"
+
+    in_shop(test)
+
+
+@pytest.mark.certifies(3514)
+def test_an_old_request_covers_what_it_has_quoted(monkeypatch):
+    async def test(team):
+        await say(team, await as_left_by_0_11_0(team, monkeypatch, is_quoted=True), "yes")
+        assert await state(team) == "approved"
 
     in_shop(test)

@@ -10,8 +10,9 @@ A `Landing` is the stored state of one branch on its way to a merge.
 | up to 0.11.0 | a landing, but not which objections its request to merge has quoted |
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 
 import structlog
 from msgspec.structs import replace
@@ -22,7 +23,8 @@ from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import SeatBlocked
 from crewlet.features.landing.checks.background.leftovers import may_have_outsider_text
 from crewlet.features.landing.checks.lineage.reader import read_consent
-from crewlet.features.landing.checks.machine import leftover_rules, rules
+from crewlet.features.landing.checks.machine import leftover_rules, rules, sentences
+from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.inputs import Stranded
 from crewlet.features.landing.checks.machine.landing import Item, Landing, new_landing
 from crewlet.features.landing.checks.machine.transitions import (
@@ -124,8 +126,11 @@ class Converter:
         ):
             return landing
         objections = (await read_consent(self._host, landing, exact=False)).objections
+        quotes = asked.words if (asked := asked_merge_of(run)) else ()
         shown = [
-            one for one in objections if one.at < run.opened_at and len(one.text) <= CUT_QUOTE_CHARS
+            one
+            for one in objections
+            if one.at < run.opened_at and len(one.text) <= CUT_QUOTE_CHARS and _shows(quotes, one)
         ]
         return with_objections_shown(
             with_quoted_objections(replace(landing, quoted_objections=()), shown), run.opened_at
@@ -204,3 +209,15 @@ class Converter:
     def _repo_of(self, seat: str) -> str:
         spec = self._host.company().workspaces.get(seat)
         return spec.repo if spec else ""
+
+
+def _shows(quotes: Sequence[str], act: Act) -> bool:
+    """Whether an old request with these quotations has shown the act to its approver.
+
+    Release 0.11.0 quoted only the acts that it counted, and more count now. Earlier releases quoted
+    nothing, but their request stood below what people had written on the work itself.
+    """
+    if not quotes:
+        return act.is_own
+    end = f", {act.at.astimezone(UTC):%Y-%m-%d %H:%M} UTC: {sentences.quote_of(act)}"
+    return any(one.startswith(f"{act.by}, ") and one.endswith(end) for one in quotes)
