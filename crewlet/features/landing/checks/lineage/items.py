@@ -236,15 +236,17 @@ def _assigned_agent(blocker: Blocking, company: Company) -> str:
 
 
 def open_blockers(
-    ancestors: Sequence[AncestorItem], company: Company
+    ancestors: Sequence[AncestorItem], company: Company, claimed: Collection[str]
 ) -> Iterator[tuple[Blocker, Act]]:
     """Yield each open blocker that a person has set, with the act that set it.
 
-    That act voids an earlier approval, whose giver could not know of the blocker.
+    That act voids an earlier approval, whose giver could not know of the blocker. `claimed` has the
+    ids of the items that the agent has called finished. Only those items' blockers make the work
+    wait, so a blocker of the branch's other items must make the node ask.
     """
     for ancestor, one in _blockers_in_lineage(ancestors):
         if one.closing is None and one.unlinking is None and _is_set_by_person(one, company):
-            is_own = ancestor.relation == "own"
+            is_own = ancestor.relation == "own" and (not claimed or ancestor.item.id in claimed)
             of = (
                 f"Its goal {ancestor.item.key}"
                 if ancestor.relation == "goal"

@@ -185,7 +185,8 @@ class LineageReader:
         on_items = [*ancestors.items.values()]
         for item in on_items:
             acts += await self._acts_on_item(item)
-        blockers = [*items.open_blockers(on_items, self._company)]
+        claimed = {one.id for one in landing.items if one.claimed_state}
+        blockers = [*items.open_blockers(on_items, self._company, claimed)]
         acts += (raising for _, raising in blockers)
         approved_at = landing.last_approval.at if landing.last_approval else NEVER
         reasons = (
