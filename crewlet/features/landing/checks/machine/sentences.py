@@ -30,6 +30,8 @@ MAX_COMMENT_CHARS: Final = 10_000
 """The most characters of a person's reason in one comment. They fit whatever their encoding."""
 MAX_QUOTES_IN_NOTICE: Final = 8
 """How many quotes fit into a notice. Each author's latest is listed first, to be among them."""
+SHORT_QUOTE_CHARS: Final = 160
+"""Of those quotes, longer ones come last, so that they push no short one out of the notice."""
 MAX_INSTRUCTION_CHARS: Final = 2000
 """The most characters of one instruction that the agent is shown."""
 
@@ -178,7 +180,8 @@ def why_automerge_unused(automerge: Act | None) -> str:
 
 def quotes_of(landing: Landing) -> tuple[str, ...]:
     """Return a line for each quoted objection, after one on those that cannot be quoted."""
-    first = latest_per_author(landing.quoted_objections or (), MAX_QUOTES_IN_NOTICE)
+    latest = latest_per_author(landing.quoted_objections or (), MAX_QUOTES_IN_NOTICE)
+    first = sorted(latest, key=lambda one: max(len(one.text), SHORT_QUOTE_CHARS))
     acts = (*first, *(one for one in landing.quoted_objections or () if one not in first))
     lines = [f"{one.by}, {one.where}, {_when(one)}: {quote_of(one)}" for one in acts]
     return tuple(filter(None, [not_quoted(landing), *lines]))
