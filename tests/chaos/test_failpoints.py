@@ -61,8 +61,14 @@ MIGRATION = {
 }
 """Reached only when stored data is migrated or folded (tests/upgrade)."""
 
-TWO_PLACES = {"after_complete_before_ack", "after_dlq_before_term", "mid_defer"}
-"""One step with two code paths: a turn finishes or is suspended; a mailbox is leased or shared."""
+TWO_PLACES = {
+    "after_complete_before_ack",
+    "after_dlq_before_term",
+    "mid_defer",
+    "after_answer_published",
+}
+"""One step with two code paths: a turn finishes or is suspended; a mailbox is leased or shared; an
+answer goes to an inbox, or to a handler's `consult`."""
 
 
 @pytest.fixture(autouse=True)
