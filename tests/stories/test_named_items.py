@@ -82,6 +82,20 @@ def test_an_answer_to_the_worker_of_a_run_holds_the_item_that_it_names(crew):
 
 
 @pytest.mark.certifies(3585)
+def test_the_reason_for_sending_work_back_holds_the_item_that_it_names(crew):
+    def hold(key):
+        crew.shop.call("send", handle="lead", text=f"{key} must wait")
+
+    first, _ = outcome_after(crew, 1, hold)
+    work = {"handle": "dev", "of": first, "commit": crew.shop.branch(first)["head"]}
+
+    def send_back(key):
+        crew.shop.call("workspace.decide", **work, text=f"no: wrong, and {key} must wait too")
+
+    assert outcome_after(crew, 2, send_back)[1]
+
+
+@pytest.mark.certifies(3585)
 @pytest.mark.parametrize("vendor", ["slack", "mattermost"])
 def test_a_refusal_in_a_chat_is_a_no_for_the_item_that_it_names(vendor):
     with chatting(vendor) as chat:

@@ -157,7 +157,10 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
             )
             verdict = replace(verdict, at=host.clock.now())
         else:
-            await consents.refuse(landing.seat, conversations_of(landing), verdict.by, verdict.at)
+            own = conversations_of(landing)
+            # A reason such as "wrong, and stop ENG-4" also holds the items that it names.
+            await consents.touch_named(args.text, caller.user, "", own[0], automerge=args.automerge)
+            await consents.refuse(landing.seat, own, verdict.by, verdict.at)
         # A yes also brings back work that had passed its check, but was withdrawn or sent back.
         if verdict.answer == "yes" and landing.is_restorable:
             landing = await restore(controller, landing, args.of.upper(), args.commit)
