@@ -14,13 +14,7 @@ from urllib.parse import urlencode, urlsplit
 
 import msgspec
 import structlog
-from websockets.asyncio.client import ClientConnection, connect
-from websockets.exceptions import (
-    ConnectionClosedOK,
-    InvalidHandshake,
-    InvalidURI,
-    WebSocketException,
-)
+import websockets  # it loads each of its names on first use, which keeps a start fast
 
 from actors.machines.retry_policy import Backoff
 from crewlet.common import network
@@ -29,13 +23,8 @@ from crewlet.company.secret import Secret
 from crewlet.sources import fields
 from crewlet.sources.body import loads
 from crewlet.sources.mattermost.posts import POSTED, REACTED
-from crewlet.web.mattermost_feed import (
-    LONGEST_WAIT_S,
-    FeedStatus,
-    MattermostFeed,
-    NodeServices,
-    PostReceiver,
-)
+from crewlet.web.mattermost_feed import LONGEST_WAIT_S, FeedStatus, MattermostFeed, NodeServices
+from crewlet.web.mattermost_feed import PostReceiver as PostReceiver
 
 PATH: Final = "/api/v4/websocket"
 FRAME_BYTES: Final = 6 * 1024 * 1024
@@ -93,11 +82,11 @@ class MattermostSocket:
             try:
                 await self._listen()
                 reason = "the server closed the connection"
-            except (WebSocketException, OSError, TimeoutError) as error:
+            except (websockets.WebSocketException, OSError, TimeoutError) as error:
                 reason = f"{type(error).__name__}: {error}"[:200]
                 if network.setup_error(error):
                     reason = network.describe(error)
-                if isinstance(error, InvalidHandshake | InvalidURI):
+                if isinstance(error, websockets.InvalidHandshake | websockets.InvalidURI):
                     self._reset_resume()
             except Exception as error:  # the listener must outlive any single frame
                 reason = type(error).__name__
@@ -112,7 +101,7 @@ class MattermostSocket:
 
     async def _listen(self) -> None:
         url = address(self._url, self._connection_id, self._next_seq)
-        async with connect(
+        async with websockets.connect(
             url,
             additional_headers={"Authorization": f"Bearer {self._token.reveal()}"},
             max_size=FRAME_BYTES,
@@ -123,7 +112,7 @@ class MattermostSocket:
         ) as connection:
             await self._read_frames(connection)
 
-    async def _read_frames(self, connection: ClientConnection) -> None:
+    async def _read_frames(self, connection: websockets.ClientConnection) -> None:
         """Handle frames until the server closes, and fetch missed posts when that is due.
 
         On a new connection, the fetch waits for the first frame. Only that frame proves that the
@@ -140,7 +129,7 @@ class MattermostSocket:
                     message = await connection.recv()
             except TimeoutError:
                 continue
-            except ConnectionClosedOK:
+            except websockets.ConnectionClosedOK:
                 return
             subscribed = True
             await self._on_frame(message)

@@ -6,7 +6,7 @@ from importlib.util import find_spec
 
 import pytest
 
-UNUSED = ("httpx2", "markdown_it", "websockets")
+UNUSED = ("httpx2", "markdown_it", "websockets.client")
 PROGRAM = """
 import asyncio, sys
 from pathlib import Path

@@ -9,8 +9,7 @@ from crewlet import sources, topics
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.health import STORAGE_FULL, Trouble
 from crewlet.broker.queue import Publisher
-from crewlet.company import Company, GenericIntegration, MattermostIntegration
-from crewlet.company.sections.integrations import Integration
+from crewlet.company import Company, GenericIntegration
 from crewlet.errors import StorageFull
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import NotificationSkipped, RawWebhook
@@ -21,8 +20,10 @@ from crewlet.inbound.refusals import Refusals
 from crewlet.sources.body import DELIVERY, RECEIVED, RULE
 from crewlet.sources.generic.rule import written
 from crewlet.sources.skip_reasons import ALREADY_ACCEPTED, SOURCE_DISCONNECTED, accepted_before
+from crewlet.web import listening
 from crewlet.web.mattermost_feed import NodeServices
 from crewlet.web.slack_context import SlackContext
+from crewlet.web.slack_socket import socket_mode
 
 ACCEPT_WITHIN_S: Final = 8.0
 """Time limit for publishing a webhook. GitHub gives up after 10 s."""
@@ -84,28 +85,18 @@ class WebhookEdge:
         self.refusals = Refusals(clock.now)
         is_slack_agent = self._is_agent("slack_user_id")
         self._slack_context = None if store is None else SlackContext(store, is_slack_agent)
-        self._services = NodeServices(
+        services = NodeServices(
             store=store, is_agent=self._is_agent("mattermost_user_id"), record_gap=self._record_gap
         )
         self.chats: Mapping[str, ChatListener[Any, Any]] = {
-            "slack": ChatListener(lambda company: company.integrations.slack, self._connect_slack),
+            "slack": ChatListener(
+                lambda company: company.integrations.slack, lambda chat: socket_mode(chat, self)
+            ),
             "mattermost": ChatListener(
                 lambda company: company.integrations.mattermost,
-                self._connect_mattermost,
+                lambda chat: listening(chat, self, services),
             ),
         }
-
-    def _connect_slack(self, slack: Integration | None) -> AbstractAsyncContextManager[Any]:
-        from crewlet.web.slack_socket import socket_mode  # websockets is slow to import
-
-        return socket_mode(slack, self)
-
-    def _connect_mattermost(
-        self, mattermost: MattermostIntegration | None
-    ) -> AbstractAsyncContextManager[Any]:
-        from crewlet.web.mattermost_socket import listening
-
-        return listening(mattermost, self, self._services)
 
     def secret(self, vendor: str) -> bytes | None:
         """Return the vendor's webhook secret, or None if the company has none."""
