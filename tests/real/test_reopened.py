@@ -22,7 +22,12 @@ def _method(request, forge):
 def test_main_has_what_the_agent_meant(forge, by):
     with working(forge) as team:
         reopening.takes_back_a_part(team, *reopening.merged(team, by))
-        team.merge_other(reopening.SETTINGS)
+
+
+@pytest.mark.certifies(953, 1550)
+@pytest.mark.parametrize("by", ["node", "person"])
+def test_main_has_what_the_agent_meant_after_it_has_merged_the_base(forge, by):
+    with working(forge) as team:
         edited = reopening.setting("timeout", 2)
         reopening.takes_back_a_part_and_merges_the_base(team, *reopening.merged(team, by), edited)
 
