@@ -201,7 +201,32 @@ class Store:
             schema.prepare(db, self._domain)
             db.execute("UPDATE log_checkpoint SET wrong_stream = '' WHERE wrong_stream != ''")
 
-        await self.write(replace)
+        def replace_and_reopen(db: apsw.Connection) -> None:
+            try:
+                replace(db)
+            finally:
+                self._close()
+                self._open()
+
+        if not await self.write(lambda db: self._differs_in_checksums(db, path)):
+            await self.write(replace)
+            return
+        # The file's first page tells SQLite whether to write checksums. While that page waits in
+        # the WAL, a checkpoint would put them over data. Closing moves the whole WAL into the file.
+        self._refuse_reads()
+        try:
+            await self.write(replace_and_reopen)
+        finally:
+            self.is_open = self._db is not None
+
+    def _differs_in_checksums(self, db: apsw.Connection, snapshot: Path) -> bool:
+        if isinstance(self._file, MemoryFile):
+            return False
+        try:
+            with contextlib.closing(sqlite.open_reader(snapshot, cache_kib=1)) as source:
+                return source.reserve_bytes() != db.reserve_bytes()
+        except apsw.Error:  # `_snapshot` reports it
+            return False
 
     def _connection(self) -> apsw.Connection:
         if self._db is None:
