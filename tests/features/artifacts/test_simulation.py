@@ -34,7 +34,7 @@ async def trouble(broker, holders, random):
             if kind == "reconnect":
                 broker.logs.interrupt()
             elif kind == "disk" and replica is not None:
-                replica._store._place.fault = fail
+                replica._store._file.fault = fail
             elif kind == "collect":
                 with suppress(CrewletError):
                     await collect(node.state_logs, node.parts.broker.blobs)
@@ -42,7 +42,7 @@ async def trouble(broker, holders, random):
         finally:
             broker.down, broker.logs.quorum = False, True
             if replica is not None:
-                replica._store._place.fault = lambda: None
+                replica._store._file.fault = lambda: None
 
 
 @pytest.mark.certifies(235)

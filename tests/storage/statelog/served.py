@@ -25,7 +25,7 @@ class Served(Operated):
 
     @property
     def file(self):
-        return self.replica._store._place
+        return self.replica._store._file
 
     def break_disk(self):
         def fail():
