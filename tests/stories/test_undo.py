@@ -286,6 +286,23 @@ def test_an_agents_revert_is_an_undo_and_a_partial_one_is_none(desk):
     assert "undone" not in desk.shop.item(part)
 
 
+@pytest.mark.certifies(3855)
+def test_a_later_revert_in_the_same_file_leaves_an_old_undo_as_it_is(desk):
+    shop = desk.shop
+    shop.commit("dev", LINES)
+    key = desk.merged("sed -i s/one/uno/ a.txt")
+    desk.undo(key, "Prices are wrong")
+    undone = desk.undone(key)
+    for priority in ("high", "low") * 11:  # more changes than a read of the item returns
+        shop.write("work.set", key=key, priority=priority)
+    # The second undo shows that the search which found the first has ended.
+    for command in ("sed -i s/two/dos/ a.txt", "echo b > b.txt"):
+        later = desk.merged(command)
+        desk.git("git revert --no-edit -m 1 main")
+        desk.undone(later)
+    assert desk.undone(key) == undone
+
+
 @pytest.mark.certifies(3856)
 def test_the_undo_of_an_undo_brings_the_work_back(desk):
     key = desk.merged("echo a > a.txt")

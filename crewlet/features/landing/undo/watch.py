@@ -6,6 +6,7 @@ only for merges whose changed lines could all have been taken back by the base's
 
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
@@ -20,6 +21,7 @@ from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.git.repositories import canonical_url, is_same_repo
 from crewlet.features.landing.checks.git.reverting import AppliedTree, applied, parents_of, tree_of
 from crewlet.features.landing.checks.judging.undoing import only_paths
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.machine.undo import Span
 from crewlet.features.landing.checks.machine.verdict import one_line
 from crewlet.features.landing.checks.merging.history import Merge, change_of, last_merge, targets_of
@@ -28,8 +30,10 @@ from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.checks.storage.landings import MERGED, LandingStore
 from crewlet.features.landing.undo.revert import is_undoing
 from crewlet.features.work.tracker.fields import MAX_REASON
-from crewlet.features.work.tracker.lookup import read_item
+from crewlet.features.work.tracker.queries import OneItem
+from crewlet.features.work.tracker.reads.undoing import UNDOABLE
 from crewlet.framework.feature import Host
+from crewlet.storage.statelog.domain import Rejected
 
 SEARCHED_UP_TO: Final = StoreTable(
     LANDINGS, "seen.{base}", str, until="for good", erasure="no_text"
@@ -173,12 +177,11 @@ class _Search(Struct, frozen=True):
 
     async def _lacks_undo_record(self, merge: Merge) -> bool:
         """Whether one of the merge's items has no entry in its history for the merge's undo."""
-        for key in (one.key for one in merge.items):
-            item = await read_item(self.host.state_logs, key)
-            changes = item.history if item else ()
-            noted = (one.old or "" for one in changes if one.field == "undone")
-            if item is not None and all(merge.commit not in one for one in noted):
-                return True
+        for item in merge.items:
+            with suppress(Rejected):  # the item was purged
+                work = await ReadCache(self.host, exact=True).read(UNDOABLE, OneItem(key=item.key))
+                if merge.commit not in work.items[0].ever_undone:
+                    return True
         return False
 
     async def _is_reverted(self, merge: Merge, span: Span, *, is_named: bool) -> bool:

@@ -31,13 +31,17 @@ _UNDO_ROWS: Final = (
 
 
 class Member(Struct, frozen=True):
-    """An item, with the commits of all its merges that are undone."""
+    """An item, with the commits of all its merges that are undone.
+
+    `ever_undone` also has those that were restored since.
+    """
 
     id: str
     key: str
     title: str
     is_open: bool
     undone: frozenset[str]
+    ever_undone: frozenset[str]
 
 
 class Follower(Struct, frozen=True):
@@ -83,6 +87,12 @@ def _undone_merges(steps: list[Row]) -> frozenset[str]:
     return merges
 
 
+def _member(tables: Tables, item: Item) -> Member:
+    steps = tables.all(_UNDO_ROWS, (item.id,))
+    ever = _undone_merges([one for one in steps if one[0] == UNDONE])
+    return Member(item.id, item.key, item.title, bool(item.open), _undone_merges(steps), ever)
+
+
 def _undoable(tables: Tables, args: OneItem) -> Undoable:
     item = by_key(tables, args.key)
     below = f"{PARTS} SELECT item.* FROM part JOIN item USING (id) ORDER BY opened"
@@ -99,10 +109,7 @@ def _undoable(tables: Tables, args: OneItem) -> Undoable:
         for other in dependents_of(tables, one)
         if other.open and other.id not in ids
     }
-    members = (
-        Member(x.id, x.key, x.title, bool(x.open), _undone_merges(tables.all(_UNDO_ROWS, (x.id,))))
-        for x in items
-    )
+    members = (_member(tables, one) for one in items)
     return Undoable(tuple(members), tuple(followers.values()), len(parts) > MAX_PARTS)
 
 
