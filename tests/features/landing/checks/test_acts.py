@@ -22,6 +22,7 @@ from crewlet.features.landing.checks.storage import acts as stored
 from crewlet.features.landing.checks.storage.acts import ORIGINS, Origin, key_of
 from crewlet.features.work.tracker.arguments import ListEdit
 from crewlet.framework.merge_states import MergeStates
+from crewlet.turns.runs.request import Verdict
 from tests.features.landing.checks.exploration import finding
 from tests.features.landing.checks.test_controller import SHOP, controller_of, offer, state
 from tests.features.supervision.board.team import in_team
@@ -394,6 +395,42 @@ def test_a_yes_to_withdrawn_work_is_for_the_acts_that_it_was_shown():
         await team.first.ask("workspace.decide", **yes)
         await sleep(3)
         assert await state(team) == "approved"
+
+    on_board(test, "ask")
+
+
+@pytest.mark.certifies(3500)
+@pytest.mark.parametrize("shown_in", ["a request", "an expired request", "another's error"])
+def test_a_yes_by_key_covers_no_words_that_only_others_were_shown(shown_in):
+    async def test(board):
+        team, controller = board.team, controller_of(board.team)
+        landing = await offer(team)
+        await board.set(GOAL, await board.turn(), parent=await board.new(assignee="lead"))
+        landing = await asked_again(team, landing)
+        (earlier,) = await team.first.ask("workspace.review", of=GOAL)
+
+        async def expire():
+            verdict = Verdict(answer="expired", at=board.host.clock.now())
+            expired = inputs.Decided(landing.head, landing.base, verdict, landing.request)
+            await controller.apply(landing, expired)
+
+        if shown_in == "another's error":
+            await expire()
+        await board.say(PART, "Do not merge", BOB)
+        landing = await asked_again(team, landing)
+        if shown_in == "an expired request":
+            await expire()
+        elif shown_in == "another's error":
+            with pytest.raises(Refused, match="Do not merge"):
+                await show_objections_or_refuse(controller, landing, run_id="", by="carl", shown="")
+
+        yes = {"handle": "dev", "of": GOAL, "commit": landing.head, "text": "yes"}
+        with pytest.raises(Refused, match="Do not merge"):
+            await team.first.ask("workspace.decide", **yes, shown=earlier["listing"])
+        assert not (await controller.apply(landing)).approved_by
+        for _ in range(2):  # the error has shown them, and a repeated yes changes nothing
+            await team.first.ask("workspace.decide", **yes)
+            assert await state(team) == "approved"
 
     on_board(test, "ask")
 

@@ -48,8 +48,9 @@ async def show_objections_or_refuse(
     Otherwise raise Refused. That happens in four cases:
 
     - The approval answers the request `run_id`, and a newer request has replaced that.
-    - It answers no request, and another person's objection was never shown. The error quotes it, so
-      the same approval succeeds the second time.
+    - It answers no request, and this approver was not shown another person's objection. That a
+      request has quoted it proves nothing, because they may not have read that request. The error
+      quotes it, so the same approval succeeds the second time.
     - An objection is too long to quote, and `shown` is not the digest from `crewlet review`, which
       shows all objections whole.
     - The node no longer has the whole text of another person's objection.
@@ -63,11 +64,14 @@ async def show_objections_or_refuse(
             raise Refused("not_so", why)
         has_read_all = shown == digest_of_acts(objections)
         needed = {one.id for one in consent.objections if not (has_read_all or one.by == giver)}
-        unseen = needed - landing.act_shown_at.keys()
+        unseen = needed - controller.quoted_to.pop((landing.id, giver), set())
+        if landing.approval is not None and landing.approval.by == by:
+            unseen.difference_update(landing.approval.shown_act_ids or ())
         now = controller.host.clock.now()
         landing = await apply(inputs.RequestRefreshed(consent, shown_at=now))
         unquoted = needed - {one.id for one in landing.quoted_objections or () if not one.is_cut}
         if run_id in landing.outdated_requests or (unseen and not run_id) or unquoted:
+            controller.quoted_to[landing.id, giver] = needed - unquoted
             is_replaced = run_id in landing.outdated_requests
             raise Refused("outdated", sentences.not_shown(landing, run_id if is_replaced else ""))
         read = tuple(one.id for one in consent.objections)

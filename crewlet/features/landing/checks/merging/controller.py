@@ -39,6 +39,7 @@ class LandingController:
     - `landings` has the open landings, by id.
     - `doing` has a phrase for what the lander is doing with each.
     - `unmerged` has those with passed work and no open item, for background/leftovers.py.
+    - `quoted_to` has the ids of the objections that an error has quoted, by landing and approver.
     - `changed` wakes the lander.
     - `ready` must be awaited before the store is searched for a landing.
 
@@ -58,6 +59,7 @@ class LandingController:
         self.landings: dict[str, Landing] = {}
         self.unmerged: dict[str, Landing] = {}
         self.doing: dict[str, str] = {}
+        self.quoted_to: dict[tuple[str, str], set[str]] = {}
         self.changed = asyncio.Event()
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
 

@@ -71,9 +71,11 @@ export function PullRequest({ work: { pull_request: url, waits_for: wait, state 
 }
 
 /** A branch has only the words that its request quotes. If it leaves some out, its review has all.
- *  The review also says whether the work has changed since a refusal. */
+ *  The review also says whether the work has changed since a refusal. Without a request, only the
+ *  review's `listing` tells the node which words were shown. */
 function BranchWords({ item, work }) {
-  const path = work.not_quoted || work.words?.some((one) => one.is_no) ? "/reviews" : null;
+  const isUnasked = work.mergeable && !work.request;
+  const path = work.not_quoted || work.words?.some((one) => one.is_no || isUnasked) ? "/reviews" : null;
   const reviews = useGet(path, { of: work.request || item.key }, { every: REFRESH_S }).data?.rows;
   const review = path && reviews?.find(({ branch }) => branch === work.branch);
   if (review) return html`<${ReviewWords} review=${review} />`;
