@@ -27,6 +27,8 @@ from crewlet.testing.local_company import LocalCompany
 
 WITHIN_S: Final = 120.0
 CHAT: Final = "plans"
+APPROVER: Final = "test"
+"""The caller of `LocalCompany.ask`. After over 100 messages, only their writer can approve."""
 COMMIT: Final = "git -c user.name=A -c user.email=a@b commit -qm Work"
 
 type Fill = Callable[[LocalCompany, int, int], Awaitable[None]]
@@ -99,7 +101,7 @@ async def fill_chat(company: LocalCompany, messages: int, items: int) -> None:
     await company.node.request("lead", f"file {items}", conversation=CHAT)
     await _until(lambda: len(company.approvals) == items)
     for number in range(1, messages):
-        await company.node.request("lead", f"Thought {number}", conversation=CHAT)
+        await company.node.request("lead", f"Thought {number}", conversation=CHAT, sender=APPROVER)
 
 
 async def fill_goal(company: LocalCompany, parts: int, items: int) -> None:
