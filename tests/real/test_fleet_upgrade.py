@@ -109,16 +109,6 @@ class Fleet(Team):
         rows = self.call("events", type=type, last=200)
         return [one for one in rows if one["conversation_key"] == f"tracker:{key}"]
 
-    def waiting(self, key):
-        """Ask again, as an operator would, if a busy cluster has not answered in time."""
-
-        def answered():
-            with contextlib.suppress(CallFailed):
-                return [Team.waiting(self, key)]
-            return None
-
-        return self.wait(answered)[0]
-
     def call_through(self, member):
         self.data = member.data
 
