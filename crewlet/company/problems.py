@@ -82,9 +82,9 @@ class Report:
         self._errors[VariableProblem(**structs.asdict(problem))] = None
 
     def add_unless_stored(self, location: Location, path: str, message: str) -> None:
-        """Record that a key is missing, unless the text is a stored revision.
+        """Record an error that an earlier release accepted, unless the text is a stored revision.
 
-        Such a revision must still open. It fails only where the key is needed.
+        Such a revision must still open. It fails only where the mistake matters.
         """
         if not self.is_stored:
             self.add(location, path, message)

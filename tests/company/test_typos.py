@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from crewlet.company import check_node_settings, check_text, parse_company
-from crewlet.company.load import read_company
+from crewlet.company.load import parse_stored, read_company
 from crewlet.company.problems import Report
 from crewlet.company.yaml import LIBYAML_ABOVE
 
@@ -265,3 +265,12 @@ def test_no_mistyped_file_raises_or_reports_a_place_outside_it(edits):
     for problem in check_text(text, env={"HOOK": "word"}):
         assert 1 <= problem.line <= len(text.splitlines()) + 1
         assert problem.column >= 1
+
+
+@pytest.mark.certifies(4480)
+def test_two_schedules_of_one_name_on_one_line_are_refused_unless_stored():
+    one, two = (f"{{name: sweep, text: Look, cron: 0 {hour} * * *}}" for hour in (9, 17))
+    text = f"{DEV}    schedules: [{one}, {two}]\n"
+    [(_, message)] = errors(text)
+    assert "a schedule 'sweep' is already defined on line 4" in message
+    assert len(parse_stored(text).schedules) == 2

@@ -110,15 +110,16 @@ def _units(record: SectionValues, units: Sequence[Unit], path: tuple[str, ...]) 
 
 def _schedules_of(scope: _Scope, directory: Directory, timezone: str) -> Iterator[Schedule]:
     """Yield the schedules of one role or unit. Report two with the same name or content."""
-    line_by_name: dict[str, int] = {}
+    by_name: dict[str, Schedule] = {}
     by_id: dict[str, Schedule] = {}
     for record in scope.record.records("schedules"):
         schedule = _schedule(record, scope, directory, timezone)
-        first = line_by_name.setdefault(schedule.name, schedule.line)
-        if first != schedule.line:
-            directory.report.add(
+        first = by_name.setdefault(schedule.name, schedule)
+        if first is not schedule:
+            # Releases up to 0.11.0 accepted two of one name on one line.
+            directory.report.add_unless_stored(
                 *record.at("name"),
-                f"a schedule {shown(schedule.name)} is already defined on line {first}",
+                f"a schedule {shown(schedule.name)} is already defined on line {first.line}",
             )
         original = by_id.setdefault(schedule.id, schedule)
         if original is not schedule:
