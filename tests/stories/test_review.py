@@ -286,6 +286,15 @@ def test_a_terminal_asks_whether_to_keep_automerge(shop):
     typed("", "work", "comment", key, "Use tabs")
 
 
+@pytest.mark.quick
+@pytest.mark.certifies(4520)
+def test_work_show_warns_that_sending_back_ends_automerge(shop):
+    plain, _ = waits(shop, "echo a > a.txt")
+    assert "unless you add --automerge" not in shop.text("work", "show", plain)
+    key, _ = waits(shop, "echo all: > Makefile", automerge=True)
+    assert "unless you add --automerge" in shop.text("work", "show", key)
+
+
 def test_the_command_line_knows_which_changes_end_no_automerge():
     assert _KEEP_AUTOMERGE - {"take", "if_match"} == fields.HARMLESS
 

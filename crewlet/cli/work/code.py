@@ -93,7 +93,9 @@ def verdict_on(data: Path, part: Json) -> str:
     return "not checked" if check or part["state"] == "done" else ""
 
 
-def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
+def branch_facts(
+    key: str, work: Json, *, has_automerge: bool = False
+) -> Iterator[tuple[str, list[str]]]:
     """Yield the labels and lines with which `work show` prints one branch of the item `key`."""
     is_asked = work.get("asked")
     yield "branch", [work["branch"], *([f"asked of {work['seat']}"] if is_asked else [])]
@@ -120,10 +122,7 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
         yield "merge", ["approved" if url else "approved; the node is merging it"]
     if id := work["request"] or (work.get("mergeable") and argument(key)):
         yield "merge", [f"crewlet approve {id}"]
-        yield (
-            "send back",
-            [f"crewlet refuse {id} REASON", KEEP_AUTOMERGE if work.get("automerge") else ""],
-        )
+        yield "send back", [f"crewlet refuse {id} REASON", KEEP_AUTOMERGE if has_automerge else ""]
 
 
 def quoted_lines(quotes: Iterable[Json]) -> list[str]:

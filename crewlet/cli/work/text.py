@@ -74,7 +74,7 @@ def _facts(item: Json) -> Iterator[tuple[str, list[str]]]:
     yield "opened", [f"{item['opened_at']} by {item['opened_by']}"]
     yield "changed", [f"{item['changed_at']} by {item['changed_by']}"]
     for work in item.get("branches", ()):
-        yield from branch_facts(item["key"], work)
+        yield from branch_facts(item["key"], work, has_automerge="automerge" in item)
 
 
 def _plan(plan: Json, key: str) -> str:
