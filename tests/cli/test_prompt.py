@@ -160,7 +160,7 @@ def test_ctrl_c_ends_a_trace_and_leads_back_to_the_prompt(
     shell.until("Ended")
     shell.type(CTRL_C)
     shell.line("seat show dev\r")
-    shell.until("turns         1")
+    shell.until("turns           1")
     shell.line(CTRL_D)
     assert shell.process.wait(20) == 0
 

@@ -230,7 +230,7 @@ def test_the_examples_of_the_help_are_command_lines(
         Path(folder).mkdir(parents=True)
     for file in ("chart.png", "leads.csv", "crm.csv"):
         Path(file).touch()
-    words = shlex.split(re.split(r" {2,}| \| ", example)[0])[1:]
+    words = shlex.split(re.split(r" {2,}| [|<] ", example)[0])[1:]
     words = [word for word in words if word != "ID"]
     command: click.Command = console
     while isinstance(command, click.Group):
@@ -281,6 +281,7 @@ LINES = {
     "invite": "invite dev",
     **{verb: f"{verb} none" for verb in ("approve", "refuse", "turn stop")},
     "automerge": "automerge ENG-1",
+    "undo": "undo ENG-1 --yes",
     "history": "history dev none",
     "erase": "erase dev none --yes",
     "retention set-capacity": "retention set-capacity tracker 1GiB",
@@ -312,6 +313,7 @@ LINES = {
     "ask": "ask dev hello --turn turn-0",
     **{f"task {word}": f"task {word} dev none" for word in ("show", "cancel", "retry")},
     "task reschedule": "task reschedule dev none --delay 1h",
+    "task signal": "task signal dev none manager yes",
     "task progress": "task progress half --turn turn-0",
     "seat episodes": "seat episodes dev",
     "schedule run": "schedule run none",
@@ -346,7 +348,7 @@ LINES = {
 ENDLESS = {"trace on": "trace on dev"}
 OF_A_RUN = {"run show", "run complete", "run fail", "run ask", "run take"}
 REFUSED = {
-    *("chat", "invite", "answer", "approve", "refuse", "automerge", "turn stop"),
+    *("chat", "invite", "answer", "approve", "refuse", "automerge", "undo", "turn stop"),
     "dashboard",
     "token revoke",
     "run answer",
