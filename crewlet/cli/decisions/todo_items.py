@@ -12,7 +12,6 @@ from crewlet.cli.common.terminal import visible
 
 MAX_ROWS: Final = 100
 """The most rows that are listed of each kind."""
-"""Rows of each kind."""
 
 
 def item_rows(data: Path, person: str | None) -> list[Json]:
