@@ -13,6 +13,7 @@ from typing import Final
 from crewlet.cli.common.terminal import visible
 from crewlet.cli.decisions.needs import Row
 from crewlet.cli.work.code import file_lines, quoted_lines
+from crewlet.common.wording import argument
 from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.proposal import Proposal
 from crewlet.turns.runs.publication import publication_of
@@ -88,7 +89,9 @@ def of_plan(plan: Proposal, seat: str) -> Facts:
         is_beside = item.key != plan.key and item.parent != plan.key
         where = f"a part of {item.parent}" if item.parent else f"not below {plan.key}"
         facts = f"{item.facts}, {where}" if is_beside else item.facts
-        rest = f"[cut; `crewlet work show {item.key}` has the rest]" if item.is_cut else ""
+        rest = (
+            f"[cut; `crewlet work show {argument(item.key)}` has the rest]" if item.is_cut else ""
+        )
         yield item.key, [facts, *_quoted(f"{item.title}\n{item.body}"), rest]
 
 

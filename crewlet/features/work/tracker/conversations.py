@@ -6,6 +6,7 @@ import structlog
 
 from crewlet.broker.queue.decode import CHAT
 from crewlet.common.task_status import Kept
+from crewlet.common.wording import argument
 from crewlet.errors import NodeRefused
 from crewlet.framework.erasure import Eraser
 from crewlet.framework.feature import Host
@@ -41,4 +42,4 @@ class CopiedItems(Eraser):
             return ()
         chat = Chat(f"{scope.handle}/{scope.conversation.removeprefix(CHAT)}")
         keys = (await self._logs.read(COPIED_FROM, chat, surface="operator")).value
-        return [Kept(f"the item {key}", f"crewlet work purge {key}") for key in keys]
+        return [Kept(f"the item {key}", f"crewlet work purge {argument(key)}") for key in keys]

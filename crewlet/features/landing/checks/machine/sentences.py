@@ -483,8 +483,8 @@ def not_undone(landing: Landing, *, has_agent: bool) -> str:
     """Return the question to a person about a revert that cannot land, or '' for other work."""
     if landing.undo is None or not landing.is_nodes_revert:
         return ""
-    key = argument(landing.keys[0])
-    give = f'`crewlet answer {key} "Mend it"` gives the revert to {landing.seat}.'
+    command = f'crewlet answer {argument(landing.keys[0])} "Mend it"'
+    give = f"`{command}` gives the revert to {landing.seat}."
     return f"{landing.undo.key} is not undone. {give if has_agent else 'Revert it with git.'}"
 
 
