@@ -15,6 +15,7 @@ from crewlet.node.tasks.answers import Answers
 from crewlet.node.tasks.send import store_task
 from crewlet.node.timer_rows import TimerRows
 from crewlet.testing import simulation
+from crewlet.testing.simulated import player
 from crewlet.testing.simulated.company import CompanySite
 from crewlet.turns.ledger.store import Ledger
 
@@ -80,7 +81,7 @@ def test_each_id_is_one_task_with_one_answer_under_faults(monkeypatch):
 
     monkeypatch.setattr(ids, "_NAMED", re.compile(r"m-\d+"))  # the workload's ids
     monkeypatch.setattr("crewlet.node.tasks.answers.EVENTS_PER_READ", 1)  # as in a busy company
-    monkeypatch.setattr(simulation, "CompanySite", RepeatingSite)
+    monkeypatch.setattr(player, "CompanySite", RepeatingSite)
     company = parse_company(COMPANY)
     simulation.simulate(company, differently_each_time, seeds=range(3), minutes=2, shrinking=False)
     assert RepeatingSite.late_answers > 50
