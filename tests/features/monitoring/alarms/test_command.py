@@ -36,7 +36,7 @@ def test_only_check_fails_for_an_alarm(answers, capsys):
     answers.append(ROW)
     assert (run_line("alarms"), run_line("alarms --check")) == (0, 1)
     out = capsys.readouterr().out
-    assert out.startswith("failed work on n1, since 2030-01-31 09:00:00 UTC\n")
+    assert out.startswith("failed messages on n1, since 2030-01-31 09:00:00 UTC\n")
     assert "  way out: `crewlet dlq show 1`\n" in out and "\x1b" not in out
 
 
