@@ -115,15 +115,14 @@ def test_what_a_rule_leaves_out_stops_no_merge():
 
 
 @pytest.mark.certifies(3006)
-def test_a_writers_deletion_of_a_comment_is_words_without_its_text():
+def test_a_comment_that_its_writer_deleted_before_it_was_read_holds_nothing():
     async def story(scene, forge):
         await opened(scene, forge)
         forge.comment("ada", 1, WORDS)
         forge.server.delete_comment("ada", 1, forge.server.timelines[1][-1]["id"])
         await sleep(200)
-        assert not forge.server.queue
-        said = [text for by, text in await scene.said() if by == "ada"]
-        assert said == ["Made the change `comment_deleted` on #1."]
+        assert forge.server.queue
+        assert [text for by, text in await scene.said() if by == "ada"] == []
 
     played(story)
 
