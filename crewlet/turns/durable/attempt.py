@@ -10,7 +10,8 @@ A wait whose value is missing ends the attempt by raising `Waiting`, once no oth
 
 import asyncio
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
+from datetime import datetime
 from functools import partial
 from typing import Protocol
 
@@ -72,6 +73,8 @@ class AttemptSteps(Steps):
         """The monotonic start of each running step, by its idempotency key."""
         self._rows: dict[str, TaskSteps] = {}  # the stored rows, by task id
         self._noted: set[str] = set()  # the idempotency keys of the calls with a row `begun-N`
+        self._racers: dict[str, datetime | None] = {}
+        """The steps that have begun in a race, by idempotency key, and when each has raised."""
         self._open: dict[str, OpenWait] = {}  # the waits that lack their value, by name
         self._one_ended = asyncio.Event()
         self._has_run_a_step = False
@@ -92,8 +95,10 @@ class AttemptSteps(Steps):
                 if is_racer():
                     await self._races.take_turn(row_key, stored.row.at)
                 return BegunStep(task, name, key, stored.value)
-            if steps.keys and is_racer():  # its repeat must not overtake a stored winner
-                await self._races.take_turn(row_key, NOT_ENDED)
+            if is_racer():
+                self._racers[key] = None
+                if steps.keys:  # its repeat must not overtake a stored winner
+                    await self._races.take_turn(row_key, NOT_ENDED)
             await self._races.go_ahead(steps, name)
             await self._check_may_begin(steps, name)
             # The error of a repeat does not show that the interrupted call had no effect.
@@ -185,16 +190,18 @@ class AttemptSteps(Steps):
     async def finish(self, step: BegunStep, value: bytes) -> bytes:
         steps = self._rows[step.task]
         key = steps.key_of(step.name) + (".undone" if step.is_undo else "")
-        row = self.journal.row(
-            steps,
-            step.name,
-            duration_s=round(self.journal.clock.monotonic() - self._running[step.key], 6),
-            kind="undo" if step.is_undo else "step",
-            number=steps.count,
-        )
         try:
-            stored = await self.journal.add(steps, key, row, value)
-            self._errors.finished(key)
+            async with self._ending(step) as at:
+                row = self.journal.row(
+                    steps,
+                    step.name,
+                    at,
+                    duration_s=round(self.journal.clock.monotonic() - self._running[step.key], 6),
+                    kind="undo" if step.is_undo else "step",
+                    number=steps.count,
+                )
+                stored = await self.journal.add(steps, key, row, value)
+                self._errors.finished(key)
             return stored.value
         finally:
             self._leave(step)
@@ -202,10 +209,19 @@ class AttemptSteps(Steps):
     async def abort(self, step: BegunStep, error: BaseException) -> None:
         try:
             # A call that was cancelled may have had its effect, so it counts as interrupted.
-            if step.key in self._noted and isinstance(error, Exception):
-                await self._note_failure(self._rows[step.task], step.name)
+            if isinstance(error, Exception):
+                async with self._ending(step) as at:
+                    if at is not None:
+                        self._racers[step.key] = at
+                    if step.key in self._noted:
+                        await self._note_failure(self._rows[step.task], step.name)
         finally:
             self._leave(step)
+
+    def _ending(self, step: BegunStep) -> AbstractAsyncContextManager[datetime | None]:
+        if step.key not in self._racers:
+            return nullcontext()
+        return self._races.ending(self._rows[step.task].key_of(step.name))
 
     async def fail(self, step: BegunStep, failure: StepFailed) -> None:
         self.journal.failure = failure
@@ -213,7 +229,8 @@ class AttemptSteps(Steps):
 
     def raised(self, step: BegunStep, error: BaseException) -> None:
         if not step.is_undo:
-            self._errors.received(self._rows[step.task], step.name, error)
+            ended_at = self._racers.get(step.key)
+            self._errors.received(self._rows[step.task], step.name, error, ended_at)
 
     async def wait(self, wanted: WaitRequest) -> Mapping[str, bytes]:
         task = self._claim_wait(wanted)

@@ -7,6 +7,7 @@ failure is kept here: no further step begins, and it replaces the handler's outc
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from datetime import datetime
 from typing import Any, Final
 
 from msgspec import Struct
@@ -90,8 +91,11 @@ class Journal:
             self._steps_by_task[task] = steps
             return steps
 
-    def row(self, steps: TaskSteps, name: str, **fields: Any) -> StepRow:
-        return StepRow(steps.task, self.clock.now(), name, self._turn_id, root=self._root, **fields)
+    def row(
+        self, steps: TaskSteps, name: str, at: datetime | None = None, **fields: Any
+    ) -> StepRow:
+        at = at or self.clock.now()
+        return StepRow(steps.task, at, name, self._turn_id, root=self._root, **fields)
 
     async def read(self, steps: TaskSteps, key: str, name: str) -> StoredStep:
         """Return a listed row of the step `name`."""

@@ -23,6 +23,7 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Final
 
 import msgspec
@@ -58,6 +59,7 @@ class _Received:
     """An error that the `subtask` has got in this attempt, from the step `name`.
 
     - `stored` is set once the error has its row.
+    - `ended_at` is set for a racer, whose row must have the time of the error itself.
     - `later` has the keys of the steps and waits that the handler has begun since.
     - `siblings` has the other asyncio tasks of that moment, except those that awaited the subtask.
     """
@@ -67,6 +69,7 @@ class _Received:
     error: BaseException
     subtask: Subtask | None
     stored: _Raised | None = None
+    ended_at: datetime | None = None
     later: set[str] = field(default_factory=set)
     siblings: set[Subtask] = field(init=False)
 
@@ -118,7 +121,9 @@ class PassedErrors:
         finally:
             self.enter()
 
-    def received(self, steps: TaskSteps, name: str, error: BaseException) -> None:
+    def received(
+        self, steps: TaskSteps, name: str, error: BaseException, ended_at: datetime | None = None
+    ) -> None:
         """Note that the calling subtask gets this error from the step `name`."""
         is_of_users_code = all(
             isinstance(one, Exception) and not isinstance(one, CrewletError | BrokerError | Fenced)
@@ -131,7 +136,7 @@ class PassedErrors:
         if is_cancellation and self._cancelled_by_other_error & with_ancestors:
             return  # once stored, the step would wait for a cancellation that never comes
         if is_new and (is_of_users_code or is_cancellation):
-            self._received.append(_Received(steps, name, error, subtask))
+            self._received.append(_Received(steps, name, error, subtask, ended_at=ended_at))
 
     def _watch(self, subtask: Subtask | None) -> None:
         """Have `_on_subtask_ended` called for this subtask and its ancestors below the handler."""
@@ -207,7 +212,7 @@ class PassedErrors:
             value = _Raised(None if one.is_cancellation else stored_error(one.error), cancelled)
             key = one.steps.key_of(one.name)
             key = f"{key}.raised-{one.steps.tries(key, 'forgotten')}"
-            row = self._journal.row(one.steps, one.name, kind="error")
+            row = self._journal.row(one.steps, one.name, one.ended_at, kind="error")
             await self._journal.add(one.steps, key, row, msgspec.json.encode(value))
             one.stored = value
 

@@ -53,7 +53,7 @@ class PauseTracker:
         """Raise Waiting once the other subtasks wait too, or have ended."""
         with self._as_waiting():
             await self._released.wait()
-        raise Waiting
+        raise _waiting()
 
     async def hold(self, released: asyncio.Future[None]) -> None:
         """Await `released` in a step that is under way. Raises Waiting if the attempt ends first.
@@ -70,7 +70,7 @@ class PauseTracker:
                 self._held.remove(released)
                 self.enter()
         if self._released.is_set():
-            raise Waiting
+            raise _waiting()
 
     @contextmanager
     def _as_waiting(self) -> Iterator[None]:
@@ -132,3 +132,15 @@ class PauseTracker:
                 break
             if changes_before != self._step_changes:
                 idle_s = 0.0
+
+
+def _waiting() -> Waiting:
+    """No code awaits the loser of a race, so asyncio would log its `Waiting` as a lost error."""
+    if (subtask := asyncio.current_task()) is not None:
+        subtask.add_done_callback(_retrieve_waiting)
+    return Waiting()
+
+
+def _retrieve_waiting(subtask: Subtask) -> None:
+    if isinstance(getattr(subtask, "_exception", None), Waiting):
+        subtask.exception()

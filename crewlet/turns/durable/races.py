@@ -3,7 +3,8 @@
 In `asyncio.wait(FIRST_COMPLETED)` the loser goes on, and may end later. A later attempt would find
 both values at once, and could take the other branch as well. Two rules prevent that:
 
-1. Racers get their stored values and errors one at a time, the earliest end first.
+1. Racers get their values and errors one at a time, the earliest end first. That also holds in the
+   attempt that stores them, whose writes may end in another order, or all at once.
 2. If the handler begins a step while a racing wait is open, the row `NAME.ahead` says so. In later
    attempts that wait returns only after the handler has come to the step again. Times cannot
    replace this: a signal has its sender's clock, and no attempt sees one that comes while it runs.
@@ -13,9 +14,9 @@ A `gather` or a `TaskGroup` awaits all its branches, so their order decides noth
 
 import asyncio
 import heapq
-from collections.abc import Iterator
-from contextlib import contextmanager
-from datetime import UTC, datetime
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Final
 
@@ -55,6 +56,8 @@ class Races:
         self._ahead: dict[str, set[str]] | None = None  # by a wait's name, the keys that it follows
         self._held: dict[asyncio.Future[None], set[str]] = {}  # with the keys not yet reached
         self._ready: list[tuple[datetime, str, asyncio.Future[None]]] = []  # a heap
+        self._storing: dict[str, asyncio.Event] = {}  # by the key of a step that has just ended
+        self._last_end = datetime.min.replace(tzinfo=UTC)
         self._releasing: asyncio.Task[None] | None = None
 
     @contextmanager
@@ -114,17 +117,39 @@ class Races:
 
     async def take_turn(self, key: str, ended_at: datetime) -> None:
         """Return once each racer that has ended earlier has its value."""
+        with self._errors.not_reading():
+            await self._enqueue(key, ended_at)
+
+    @asynccontextmanager
+    async def ending(self, key: str) -> AsyncIterator[datetime]:
+        """Yield the time to store with a racing step that ends now, and then wait for its turn.
+
+        No two steps get the same time. A racer that ends later waits for the block.
+        """
+        at = max(self._journal.clock.now(), self._last_end + timedelta(microseconds=1))
+        self._last_end = at
+        self._storing[key] = asyncio.Event()
+        released = self._enqueue(key, at)
+        try:
+            yield at
+        finally:
+            self._storing.pop(key).set()
+        await released
+
+    def _enqueue(self, key: str, ended_at: datetime) -> asyncio.Future[None]:
         released = asyncio.get_running_loop().create_future()
         heapq.heappush(self._ready, (ended_at, key, released))
         if self._releasing is None or self._releasing.done():
             self._releasing = asyncio.create_task(self._release())
-        with self._errors.not_reading():
-            await released
+        return released
 
     async def _release(self) -> None:
         while self._ready:
             await self._errors.let_others_replay()
-            if not (released := heapq.heappop(self._ready)[-1]).done():
+            _, key, released = heapq.heappop(self._ready)
+            if key in self._storing:
+                await self._storing[key].wait()
+            if not released.done():
                 released.set_result(None)
                 for _ in range(YIELDS_TO_WINNER):
                     await asyncio.sleep(0)

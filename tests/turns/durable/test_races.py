@@ -1,6 +1,7 @@
 """Steps and waits that race in `asyncio.wait`, and whose losers are never cancelled."""
 
 import asyncio
+import gc
 
 import pytest
 
@@ -147,5 +148,78 @@ def test_a_step_that_has_lost_to_a_value_or_an_error_stays_the_loser(winner, los
         await shop.far.signal("dev", "a", "end", True)
         await shop.reaches("a", "done")
         assert shop.calls == {"fast": 1}
+
+    play(handler, test)
+
+
+def assert_one_branch_runs(race, prepare=lambda shop: None):
+    """`race(turn)` returns the winner's name, and is called again after a wait."""
+
+    async def handler(shop, turn):
+        winner = await race(turn)
+        await turn.step(f"do {winner}", shop.effect(winner))
+        await turn.sleep("later", 60)
+
+    async def test(shop):
+        prepare(shop)
+        await shop.far.request("dev", "x", id="a")
+        assert list(shop.calls.values()) == [1]
+
+    play(handler, test)
+
+
+@pytest.mark.parametrize("names", ["ab", "ba"])
+@pytest.mark.parametrize("prefers", [0, 1])
+def test_of_steps_that_end_at_once_the_same_wins_in_each_attempt(names, prefers):
+    async def race(turn):
+        steps = [(name, asyncio.create_task(turn.step(name, lambda key: None))) for name in names]
+        return await first_of(**dict(steps[::-1] if prefers else steps))
+
+    assert_one_branch_runs(race)
+
+
+def test_the_step_that_ends_first_wins_although_its_write_is_slower(monkeypatch):
+    async def race(turn):
+        return await first_of(
+            first=turn.step("first", lambda key: asyncio.sleep(1, "slow to store")),
+            second=turn.step("second", lambda key: asyncio.sleep(2)),
+        )
+
+    def slow_down(shop):
+        record = shop.far.broker.store.record
+
+        async def slowly(bucket, rows, fence):
+            if any(b"slow to store" in row for row in rows.values()):
+                await asyncio.sleep(5)
+            return await record(bucket, rows, fence)
+
+        monkeypatch.setattr(shop.far.broker.store, "record", slowly)
+
+    assert_one_branch_runs(race, slow_down)
+
+
+def test_an_error_stays_the_winner_although_the_loser_ends_before_the_next_step():
+    async def race(turn):
+        fails = asyncio.create_task(turn.step("fails", lambda key: 1 / 0))
+        winner = await first_of(slow=turn.step("slow", lambda key: asyncio.sleep(1)), fails=fails)
+        await asyncio.sleep(2)
+        fails.exception()
+        return winner
+
+    assert_one_branch_runs(race)
+
+
+def test_a_wait_that_the_handler_has_left_behind_is_no_error_in_the_log():
+    reports = []
+
+    async def handler(shop, turn):
+        await first_of(late=turn.wait("late"), soon=turn.sleep("soon", 10))
+        await turn.sleep("later", 10)
+
+    async def test(shop):
+        asyncio.get_running_loop().set_exception_handler(lambda _, report: reports.append(report))
+        await shop.far.request("dev", "x", id="a")
+        gc.collect()
+        assert [report["message"] for report in reports] == []
 
     play(handler, test)
