@@ -13,7 +13,7 @@ HAS_WAITS = hasattr(Turn, "wait")
 """False when the explorer proves itself on a release without them."""
 
 KINDS = {"step": 9, "loop": 1, "try": 3, "together": 3, "run": 2}
-KINDS |= {"wait": 4, "sleep": 2, "consult": 2} if HAS_WAITS else {}
+KINDS |= {"wait": 4, "sleep": 2, "consult": 2, "race": 3} if HAS_WAITS else {}
 CALLS = {"effect": 6, "charge": 3, "ask": 2, "agent": 2}
 
 
@@ -50,8 +50,8 @@ class Programs:
         pick = self._random.choice
         kind = self._one_of(self._kinds)
         is_nested = kind in ("loop", "try", "together")
-        # A handler returns `Suspend` only at its top level.
-        if (is_nested and (depth > 1 or self._left < 1)) or (kind == "run" and depth):
+        # A handler returns `Suspend` only at its top level, and the oracle knows races only there.
+        if (is_nested and (depth > 1 or self._left < 1)) or (kind in ("run", "race") and depth):
             kind = "step"
         self._left -= 1
         name = f"{kind}{next(self._names)}"
@@ -69,6 +69,10 @@ class Programs:
             case "together":
                 branches = tuple(self._block(depth) for _ in range(pick((2, 2, 3))))
                 return p.Together(pick(("gather", "gather all", "group")), branches)
+            case "race":
+                racers = tuple(self._racer() for _ in range(pick((2, 2, 3))))
+                then = tuple(self._step(f"after_{racer.name}") for racer in racers)
+                return p.Race(racers, then, pick((False, True)), pick((0, 0, 1)))
             case "run":
                 return p.Run(name)
             case "wait":
@@ -80,6 +84,13 @@ class Programs:
                 asked = COLLEAGUES[: pick((1, 2))]
                 return p.Consult(name, tuple((one, pick((0, 0, 3, 25, None))) for one in asked))
         return self._step(name)
+
+    def _racer(self) -> p.Step | p.Wait | p.Sleep:
+        pick, number = self._random.choice, next(self._names)
+        calls = (p.Effect(),) * pick((0, 0, 1, 9)) + (p.Effect(fails=pick((0, 0, 1))),)
+        step = p.Step(f"step{number}", calls)
+        wait = p.Wait(f"wait{number}", pick((None, 0.5, 20)))
+        return pick((step, step, wait, p.Sleep(f"sleep{number}", pick((0, 0.1, 20)))))
 
     def _step(self, name: str) -> p.Step:
         chance = self._random.random

@@ -178,6 +178,8 @@ class Attempt:
                 return await self._try(one, suffix)
             case p.Together():
                 return await self._together(one, suffix)
+            case p.Race():
+                return await self._race(one, suffix)
         name = one.name + suffix
         value = await (self._step if isinstance(one, p.Step) else self._wait)(one, name)
         self._process.check_alive()
@@ -211,6 +213,20 @@ class Attempt:
         for result in results:
             lines += [_described(result)] if isinstance(result, BaseException) else result
         return lines
+
+    async def _race(self, one: p.Race, suffix: str) -> list[str]:
+        tasks = [asyncio.create_task(self._statement(racer, suffix)) for racer in one.racers]
+        done, losers = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        place = max(map(tasks.index, done))  # the last, so that a tie shows
+        for loser in losers if one.cancels else ():
+            loser.cancel()
+        try:
+            lines = tasks[place].result()
+        except p.Declined as error:
+            lines = [_described(error)]
+        if one.thinks_s:
+            await asyncio.sleep(one.thinks_s)
+        return lines + await self._statement(one.then[place], suffix)
 
     async def _wait(self, one: p.Wait | p.Sleep | p.Consult, name: str) -> object:
         since = self._world.reached.setdefault(name, self._now())

@@ -153,6 +153,8 @@ class PlainRuns:
                 yield from _each([self._try(one, suffix, path, may_be_cut)])
             case p.Together():
                 yield from _each([self._together(one, suffix, path, may_be_cut)])
+            case p.Race():
+                yield from _each([self._race(one, suffix, path, may_be_cut)])
             case _ if path.stop:
                 yield replace(path, error=path.stop)
             case _:
@@ -278,6 +280,15 @@ class PlainRuns:
                     is_declined = before.error not in (STOPPED, HALTED, UNFIT)
                     is_lasting = before.is_lasting or (is_declined and after.steps > before.steps)
                     yield replace(after, error=before.error, is_lasting=is_lasting)
+
+    def _race(self, one: p.Race, suffix: str, path: Path, may_be_cut: bool) -> Iterator[Path]:
+        """Any racer may win, and each loser may have come any distance."""
+        for winner, then in zip(one.racers, one.then, strict=True):
+            losers = (it for it in one.racers if it is not winner and isinstance(it, p.Step))
+            calls = (f"{it.name}{suffix}#{at}" for it in losers for at in range(len(it.calls)))
+            start = replace(path, optional=(*path.optional, *calls))
+            caught = p.Try((winner,), "Declined")
+            yield from self.block((caught, then), suffix, start, may_be_cut)
 
     def _together(
         self, one: p.Together, suffix: str, path: Path, may_be_cut: bool

@@ -109,7 +109,19 @@ class Consult(Node):
     colleagues: tuple[tuple[str, float | None], ...]
 
 
-type Statement = Step | Loop | Try | Together | Run | Wait | Sleep | Consult
+class Race(Node):
+    """`asyncio.wait` for the first racer to end, also with an error. Its step of `then` follows.
+
+    The handler works for `thinks_s` before that step. It cancels the losers only with `cancels`.
+    """
+
+    racers: tuple[Step | Wait | Sleep, ...]
+    then: tuple[Step, ...]
+    cancels: bool = False
+    thinks_s: float = 0
+
+
+type Statement = Step | Loop | Try | Together | Race | Run | Wait | Sleep | Consult
 type Block = tuple[Statement, ...]
 
 
@@ -124,6 +136,8 @@ def statements(block: Block, suffix: str = "") -> Iterator[tuple[str, Statement]
                 yield from statements(one.body + one.fallback + one.final, suffix)
             case Together():
                 yield from statements(sum(one.branches, ()), suffix)
+            case Race():
+                yield from statements(one.racers + one.then, suffix)
             case _:
                 yield one.name + suffix, one
                 if isinstance(one, Wait):
