@@ -187,7 +187,8 @@ async def add_row(store: Store, key: str, new: StoredStep, fence: Fence | None) 
         parts = [value[at : at + PART_BYTES] for at in range(0, len(value), PART_BYTES)]
         row = structs.replace(row, parts=tuple(map(digest, parts)))
         for name, data in dict(zip(row.parts, parts, strict=True)).items():
-            await _create(store, f"{key}.{name}", StepRow(row.task, row.at, data=data), fence)
+            part = StepRow(row.task, row.at, data=data, since=row.since)  # a sweep needs `since`
+            await _create(store, f"{key}.{name}", part, fence)
     elif value:
         row = structs.replace(row, value=Raw(value))
     return new if await _create(store, key, row, fence) else await read_row(store, key)

@@ -95,6 +95,29 @@ def test_a_signal_lasts_as_long_as_its_task_and_does_not_reach_the_next_with_tha
     play(handler, test)
 
 
+@pytest.mark.certifies(3601)
+def test_a_sweep_leaves_a_large_signal_whole_while_its_task_is_known():
+    async def handler(shop, turn):
+        size = len(await turn.wait("manager"))
+        await turn.sleep("later", float(turn.text) * DAY_S)
+        return size
+
+    async def test(shop):
+        await shop.far.send("dev", "3", id="a")
+        await shop.far.signal("dev", "a", "manager", "x" * 500_000)
+        await shop.waits("a", "later")
+        for days in (3, 5):
+            await shop.later(days)
+        with pytest.raises(NodeRefused, match="it has ended"):
+            await shop.far.signal("dev", "a", "manager", "again")
+        await shop.restart(after_s=3 * DAY_S)  # no sweep has run yet
+        await shop.far.send("dev", "0", id="a")
+        await shop.far.signal("dev", "a", "manager", "new")
+        assert await shop.far.answer("dev", "a") == "3"
+
+    play(handler, test)
+
+
 @pytest.mark.certifies(3600, 3601)
 def test_a_wait_times_out_and_a_signal_after_its_time_does_not_count():
     async def test(shop):
