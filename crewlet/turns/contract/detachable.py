@@ -79,7 +79,9 @@ class Detachable[T]:
                 return end.value
             finally:
                 error = None  # its traceback holds this frame
-            can_detach = _is_in_thread(self._coroutine) and _anyio_scope() is callers_scope
+            # A user's own `to_thread` may also yield None, as anyio does before it starts a thread.
+            is_in_thread = self._awaited is not None and _is_in_thread(self._coroutine)
+            can_detach = is_in_thread and _anyio_scope() is callers_scope
             if self.is_detached or not can_detach:
                 error = yield from self._pass_on()
             else:

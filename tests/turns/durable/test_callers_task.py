@@ -208,3 +208,13 @@ def test_a_step_in_a_thread_leaves_no_cancel_scope_in_its_handler(has_scope, end
         assert await steps.end == end
 
     asyncio.run(handler())
+
+
+def test_a_step_may_await_a_function_of_its_own_that_is_named_to_thread():
+    async def to_thread(function):
+        return await anyio.to_thread.run_sync(function)
+
+    async def handler():
+        return await run_step(OneStep(), "pay", lambda key: to_thread(lambda: "paid"), None, "")
+
+    assert asyncio.run(handler()) == "paid"
