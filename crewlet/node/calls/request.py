@@ -7,6 +7,7 @@ from crewlet.common.task_status import check_failed
 from crewlet.common.wording import where_task_waits
 from crewlet.errors import NodeRefused, TaskFailed
 from crewlet.events import Event
+from crewlet.events.bodies.tasks import task_id_of
 from crewlet.events.ids import named_id
 from crewlet.node.calls.self_wait import waiting_in
 from crewlet.node.parts import NodeParts
@@ -31,6 +32,7 @@ async def request_answer(
     handler makes this call, if any.
     """
     answers = node.answers
+    turn = await _unless_ended(node, turn, handle, task_id_of(task))
     async with (
         waiting_in(node.turns, turn, handle, task.id, conversation_identity(task)),
         answers.before_send(task.id) as waiter,
@@ -52,9 +54,19 @@ async def await_answer(
     """Like `request_answer`, for a task that has been sent."""
     await node.tasks.check_known(handle, id)
     event_id = named_id(handle, id)
+    turn = await _unless_ended(node, turn, handle, id)
     async with waiting_in(node.turns, turn, handle, event_id, None):
         with node.answers.waiter(event_id) as waiter:
             return await _answer(node, handle, waiter, timeout_s, check=check)
+
+
+async def _unless_ended(
+    node: NodeParts, turn: NodeTurnContext | None, handle: str, id: str
+) -> NodeTurnContext | None:
+    """Return `turn`, or None for an ended task of its own seat, which needs no turn after it."""
+    if turn is None or turn.work is None or turn.work.seat.handle != handle or not id:
+        return turn
+    return None if (await node.tasks.status(handle, id)).has_ended else turn
 
 
 async def _answer(

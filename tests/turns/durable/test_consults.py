@@ -173,6 +173,21 @@ def test_a_handler_that_would_wait_for_itself_gets_a_clear_error(broker, tmp_pat
     play(handler, test, broker, tmp_path, company=COMPANY)
 
 
+@pytest.mark.certifies(3613)
+def test_a_handler_gets_the_answer_to_a_task_of_its_own_seat_that_has_ended():
+    async def handler(shop, turn):
+        if turn.text == "first":
+            return "42"
+        node = shop.near
+        return [await node.answer("qa", "a"), await node.request("qa", "first", id="a")]
+
+    async def test(shop):
+        await shop.far.request("qa", "first", id="a")
+        assert await shop.far.request("qa", "second") == '["42","42"]'
+
+    play(handler, test, company=COMPANY)
+
+
 @pytest.mark.certifies(3603)
 def test_a_handler_can_catch_a_refused_consult():
     async def handler(shop, turn):
