@@ -5,6 +5,7 @@ compares the two. JSON would otherwise lose a field with an alias, a secret or a
 error. No message here quotes a value, because it may hold a secret.
 """
 
+import copy
 import dataclasses
 import reprlib
 import types
@@ -77,6 +78,29 @@ def from_json(data: bytes, shape: Any = None) -> Any:
     except (ValueError, TypeError) as error:
         detail = _detail(error)
     raise TypeError(f"does not fit {getattr(shape, '__name__', shape)}{detail}")
+
+
+def with_sorted_sets(value: object) -> object:
+    """Return a copy whose sets list their members in a fixed order, or `value` if it has none.
+
+    The order of a set of texts differs between processes, and so would its JSON.
+    """
+    sets = {
+        id(part): (_SortedSet if isinstance(part, set) else _SortedFrozenSet)(part)
+        for _, part in _parts(value, "")
+        if isinstance(part, set | frozenset)
+    }
+    return copy.deepcopy(value, memo=sets) if sets else value
+
+
+class _SortedSet(set[object]):
+    def __iter__(self) -> Iterator[object]:
+        return iter(sorted(super().__iter__(), key=repr))
+
+
+class _SortedFrozenSet(frozenset[object]):
+    def __iter__(self) -> Iterator[object]:
+        return iter(sorted(super().__iter__(), key=repr))
 
 
 def check_shape(shape: Any) -> None:

@@ -7,7 +7,7 @@ from typing import Final, cast
 
 import msgspec
 
-from crewlet.common.json_values import Changed, NotJson, as_json
+from crewlet.common.json_values import Changed, NotJson, as_json, with_sorted_sets
 from crewlet.errors import NodeRefused
 
 NAME: Final = r"^[\w:.@-]*(?!\n)$"
@@ -114,6 +114,9 @@ def task_text(value: object) -> str:
     encoded = _encoded("text", value)
     if type(value) is str:
         return value
+    with suppress(Exception):  # copying runs the value's own code
+        if (ordered := with_sorted_sets(value)) is not value:  # a repeat must have the same text
+            encoded = as_json(ordered)
     return msgspec.json.decode(encoded, type=str) if encoded[:1] == b'"' else encoded.decode()
 
 

@@ -3,9 +3,11 @@
 import asyncio
 import threading
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 
 import pytest
+from pydantic import BaseModel
 
 from crewlet import Nak, Node, Suspend
 from crewlet.agents.tools.toolbox import Toolbox
@@ -324,6 +326,39 @@ def test_an_id_names_one_task(delay_s, broker, tmp_path):
             await shop.far.answer("dev", "8")
 
     play(handler, test, broker, tmp_path)
+
+
+@dataclass
+class Tagged:
+    tags: frozenset[int]
+
+
+class TaggedModel(BaseModel):
+    tags: set[int]
+
+
+@pytest.mark.certifies(4460)
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda tags: {"tags": set(tags)},
+        lambda tags: Tagged(frozenset(tags)),
+        lambda tags: TaggedModel(tags=tags),
+    ],
+)
+def test_a_repeat_may_have_the_members_of_a_set_in_another_order(make):
+    assert list({*range(0, 9, 8)}) != list(
+        {*range(8, -1, -8)}
+    )  # as a set of texts is in another process
+
+    async def handler(shop, turn):
+        return turn.text
+
+    async def test(shop):
+        await shop.far.send("dev", make([8, 0]), id="7")
+        assert await shop.far.request("dev", make([0, 8]), id="7") == '{"tags":[0,8]}'
+
+    play(handler, test)
 
 
 @pytest.mark.certifies(4373)
