@@ -18,7 +18,7 @@ from crewlet.errors import NodeRefused, PublishUnknown, TaskFailed
 from tests.client.nodes import OnNewLoops, serving
 from tests.end_to_end.harness import until
 from tests.end_to_end.test_web_hosts import kill
-from tests.released.checkout import WITH_ALL_NAMES, checkout, environment
+from tests.released.checkout import LAST_RELEASE, WITH_ALL_NAMES, checkout, environment
 
 pytestmark = pytest.mark.real
 
@@ -94,12 +94,16 @@ def test_an_id_is_one_task_with_its_first_answer(served):
 
 
 @pytest.mark.certifies(1634, 2524)
-def test_the_socket_of_an_earlier_version_gets_no_task_and_the_next_address_does(tmp_path, served):
-    with serving(
-        tmp_path / "node", environment(checkout(tmp_path / "code", WITH_ALL_NAMES))
-    ) as old:
+@pytest.mark.parametrize(
+    ("commit", "said"),
+    [(LAST_RELEASE, "protocol 4.*`kill {pid}`"), (WITH_ALL_NAMES, "unknown field `protocol`")],
+)
+def test_the_socket_of_an_earlier_version_gets_no_task_and_the_next_address_does(
+    commit, said, tmp_path, served
+):
+    with serving(tmp_path / "node", environment(checkout(tmp_path / "code", commit))) as old:
         for kind in (Client, OnNewLoops):
-            with pytest.raises(NodeRefused, match=f"earlier .*`kill {old.node.process.pid}`"):
+            with pytest.raises(NodeRefused, match=said.format(pid=old.node.process.pid)):
                 kind(old.socket).request("dev", "hi")
         assert Client(old.socket, served.socket).request("dev", "hi") == "HI"
         assert old.calls("hi") == 0
