@@ -83,6 +83,9 @@ GOOD: dict[str, dict[str, object]] = {
     "workspace.diff": {"handle": "dev", "of": "ENG-1"},
     **{f"workspace.{name}": {"key": "ENG-1"} for name in ("automerge", "refuse")},
     **{f"workspace.{name}": {"key": "ENG-1"} for name in ("consent", "parts_diff")},
+    "workspace.automerge_in": {"conversation": "tracker:ENG-1"},
+    "workspace.undo_preview": {"key": "ENG-1"},
+    "workspace.undo": {"handle": "dev", "key": "ENG-1", "reason": "a secret thing"},
     "workspace.review": {},
     "stalls.seats": {"handles": ["dev"]},
     "report": {},
@@ -224,6 +227,8 @@ def test_invalid_arguments_are_refused_and_nothing_is_done(verb: str) -> None:
             failure = await node.refused(verb, **args)
             assert (failure.code, failure.exit) == ("bad_args", 2)
         for key in GOOD[verb]:
+            if (verb, key) == ("task.signal", "value"):
+                continue  # it may be any JSON but null; see test_signals.py
             failure = await node.refused(verb, **{**GOOD[verb], key: {"x": 1}})
             assert (failure.code, failure.exit) == ("bad_args", 2)
         assert await node.recorded("operator_acted") == []
@@ -244,7 +249,8 @@ def test_an_unknown_seat_is_refused_with_the_list_of_agents(verb: str) -> None:
             assert "dev, ops" in failure.message
             assert len(failure.message) < 400 or verb == "send"
         result = await node.recorded("operator_acted")
-        assert {event.value("target", str, "?") for event in result} <= {"", "boss", "nobody"}
+        targets = {GOOD[verb]["key"]} if verb == "workspace.undo" else {"", "boss", "nobody"}
+        assert {event.value("target", str, "?") for event in result} <= targets
         assert (await node.one("seat.show", handle="dev"))["state"] == "idle"
 
     on_nodes(test)
