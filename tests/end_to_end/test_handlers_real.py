@@ -83,7 +83,7 @@ def _completed(node: Running, turn: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.field("C04")
-@pytest.mark.certifies(96)
+@pytest.mark.certifies(96, 3752)
 def test_a_thread_past_its_timeout_blocks_only_its_own_seat(tmp_path: Path) -> None:
     company = Bodies(tmp_path, "sleeper", 0.5)
     settings = node_file(company, "node: {max_concurrent: 2}\n")
@@ -114,8 +114,8 @@ def test_a_thread_past_its_timeout_blocks_only_its_own_seat(tmp_path: Path) -> N
             assert len(company.bodies()) == count
             company.wake(company.bodies()[-1]["turn"])
         done = until(lambda: _completed(node, first["turn"]), why="the record of the first turn")
-        assert done[0]["outcome"] == "nak" and done[0]["failed"]
-        assert done[0]["reason"].startswith("timeout")
+        assert [row["outcome"] for row in done] == ["ack"], "a late result counts"
+        assert [row["text"] for row in company.bodies()[:2]] == ["A", "B"]
         assert company.most_at_once() == 1
         node.kill()
 
