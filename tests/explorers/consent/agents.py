@@ -40,6 +40,8 @@ class Agents(Observer):
         if seat == "dev" and arguments.get("state") in ("review", "done") and key != place:
             history.disturb(place)  # its branch may now be the work of that item, with its holds
         result = self._reply(seat, Step(tool, arguments))
+        if seat == "dev" and place not in history.items and f"Noted: {key} moves" in result:
+            self._note_claim(request, place)  # a chat's branch is the work of the item it claims
         if arguments.get("hold"):
             history.act(seat, "brake", key, certain='"version"' in result)
         self.wait()

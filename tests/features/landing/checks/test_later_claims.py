@@ -67,3 +67,18 @@ def test_new_work_on_a_merged_item_reopens_it(shop, then, state):
         shop.say(key, "yes")
         shop.reaches(key, "done")
         assert prices(shop) == ["80", "90"]
+
+
+@pytest.mark.certifies(1311, 4420)
+def test_calling_another_item_done_renews_no_claim_of_the_branchs_item(shop):
+    question = call("work_comment", key="ENG-1", text="80?", ask="ada")
+    *push, _ = unclaimed("echo 90 > price.txt")
+    part = call("work_create", title="A part", assignee="dev", parent="ENG-1")
+    later = [*push, part, call("work_update", key="ENG-2", state="done"), "Done.", "Not yet."]
+    key = shop.file("dev", *PRICED, question, "I have asked.", *later)
+    shop.after(key)
+    shop.text("answer", key, "It is 90", "--automerge")
+    shop.after(key, 2)
+    assert prices(shop) == []
+    (asked,) = shop.wait(lambda: shop.waiting(key))
+    assert UNCLAIMED in asked["check"]

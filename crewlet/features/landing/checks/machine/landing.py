@@ -408,6 +408,12 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return bool(self.claimed_commit) and self.claimed_commit == self.head
 
     @property
+    def is_claimed_only_for_others(self) -> bool:
+        """Whether the agent has claimed other items, but not the one that the branch belongs to."""
+        claimed = {item.id for item in self.items if item.claimed_state}
+        return bool(self.made_for_item and claimed) and self.made_for_item not in claimed
+
+    @property
     def opened_at(self) -> datetime | None:
         """The second in which its pull request opened.
 

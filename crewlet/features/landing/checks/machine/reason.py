@@ -219,6 +219,9 @@ def _ask_unless_auto(landing: Landing, facts: Facts) -> AskPerson | None:
         return AskPerson(sentences.SAME_COMMIT)
     if facts.check_result.doubt:  # the check's own text already says why a person is needed
         return AskPerson(consent.why_needs_person)
+    if landing.is_claimed_only_for_others:
+        why = consent.why_needs_person or sentences.own_item_unclaimed(landing)
+        return AskPerson(why, is_lasting=False)
     return (
         AskPerson(consent.why_needs_person, is_lasting=False)
         if consent.objections or consent.why_needs_person

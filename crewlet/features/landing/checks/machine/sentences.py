@@ -136,6 +136,14 @@ def called_finished(landing: Landing, automerge: str = "") -> str:
     return f"{automerge} set automerge, and {claim}" if automerge else claim
 
 
+def own_item_unclaimed(landing: Landing) -> str:
+    own = (one.key for one in landing.items if one.id == landing.made_for_item)
+    return (
+        f"The agent has not called {next(own, 'the item of this branch')} finished, "
+        "and the branch has that work too, so a person decides."
+    )
+
+
 def who_objects(acts: Sequence[Act]) -> str:
     """Say whose comments or refusal make a person decide, or return '' if there are none.
 

@@ -217,7 +217,10 @@ class AnswerReview:
             if progress != await reading_progress(self._host, self._turn, self._log, key):
                 return "lapsed"
         if note.claims:
-            return "kept" if note.is_answered else "new"
+            # The claim of another item does not renew that of the branch's own item.
+            own = (one for one in landing.items if one.id == landing.made_for_item)
+            lacks_own = any(one.claimed_state and one.key not in note.claims for one in own)
+            return "kept" if note.is_answered or (lacks_own and self._can_fix) else "new"
         if not self._can_fix:
             # A handler without a model claims an item once, and other work with each new commit.
             is_new_task = not landing.claimed_states and landing.check is None
