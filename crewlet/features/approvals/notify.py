@@ -159,9 +159,8 @@ class Notifier(NotifyHook):
             receipts = await self._post_without_details(run, request, key)
             receipts += await self._send_direct(run, notice(in_conversation=False), key, run.of)
         results = ["" if one.posted else f"the post failed: {one.reason}" for one in receipts]
-        payload = _payload(
-            run, request, self._reachable_seats(run.of), notice(in_conversation=False)
-        )
+        text = wording.for_hook(notice(in_conversation=False), run, request)
+        payload = _payload(run, request, self._reachable_seats(run.of), text)
         return results + await self._notify(company, payload)
 
     async def _may_show(self, run: Run, request: Request) -> bool:

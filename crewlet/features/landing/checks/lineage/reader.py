@@ -91,28 +91,35 @@ async def consent_from(
     consent = consent_of(await LineageReader(reads, landing).read())
     # One act may be found twice.
     objections = [*{one.id: one for one in consent.objections}.values()]
-    quoted = {
-        one.id: await _with_text(reads.host, landing, one)
-        for one in latest_per_author(objections, most)
-    }
-    objections = [quoted.get(one.id, one) for one in objections]
-    # A reply that a run has handed back comes again with a second id, so duplicates are also found
-    # by author, time and text. The last one wins: the one that a person was already shown, if any.
+    read: dict[str, Act] = {}
+    # Each repeat that is left out makes room for an objection whose text is not read yet.
+    while unread := [one for one in latest_per_author(objections, most) if one.id not in read]:
+        read |= {one.id: await _with_text(reads.host, landing, one) for one in unread}
+        objections = _without_repeats([read.get(one.id, one) for one in objections], landing)
+    instructions = [await _with_text(reads.host, landing, one) for one in consent.instructions]
+    lost = [one for one in instructions if not one.text and one.at > landing.instructed_until]
+    return replace(
+        consent,
+        objections=tuple(objections),
+        instructions=tuple(instructions),
+        why_needs_person=consent.why_needs_person
+        or _describe_gap(f"what {one.by} wrote {one.where}" for one in lost),
+    )
+
+
+def _without_repeats(objections: list[Act], landing: Landing) -> list[Act]:
+    """Keep one of the objections that have the same author, time and text.
+
+    A reply that a run has handed back comes again with a second id. The one that a person was
+    already shown stays, or else the last.
+    """
     shown_last = sorted(objections, key=lambda one: one.id in landing.act_shown_at)
     id_by_content = {
         (one.author_and_location, one.at, one.field or one.text or one.id): one.id
         for one in shown_last
     }
-    kept_ids = {*id_by_content.values(), *(one.id for one in objections if not one.event_id)}
-    instructions = [await _with_text(reads.host, landing, one) for one in consent.instructions]
-    lost = [one for one in instructions if not one.text and one.at > landing.instructed_until]
-    return replace(
-        consent,
-        objections=tuple(one for one in objections if one.id in kept_ids),
-        instructions=tuple(instructions),
-        why_needs_person=consent.why_needs_person
-        or _describe_gap(f"what {one.by} wrote {one.where}" for one in lost),
-    )
+    kept_ids = set(id_by_content.values())
+    return [one for one in objections if one.id in kept_ids or not one.event_id]
 
 
 async def read_for_review(reads: ReadCache, landing: Landing) -> tuple[Consent, list[Act]]:
