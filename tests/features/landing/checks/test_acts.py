@@ -458,13 +458,13 @@ def test_a_correction_with_automerge_ends_a_yes_and_reaches_the_agent_first():
     on_board(test, "ask")
 
 
-async def named_by_bob(board, count, age_s):
+async def named_by_bob(board, count, age_s, by="bob"):
     """Return the review of work that messages of Bob have named. The history lacks their texts."""
     landing = await offer(board.team)
     await sleep(count)
     for number in range(count):
         at = board.host.clock.now() - timedelta(seconds=number / 2)
-        act = Act(effect="words", by="bob", at=at, event_id=str(UUID(int=number)))
+        act = Act(effect="words", by=by, at=at, event_id=str(UUID(int=number)))
         named = replace(act, operation="mention")
         await board.host.find(Recorder).record_on_item(landing.items[0].id, named)
     await sleep(age_s)
@@ -482,6 +482,7 @@ async def says_yes(board, review):
 @pytest.mark.parametrize(("count", "age_s"), [(3, 700), (1, 0)], ids=["not kept", "not recorded"])
 def test_only_their_writer_ends_messages_that_the_node_cannot_show(monkeypatch, count, age_s):
     monkeypatch.setattr(stored, "MAX_ACTS_PER_AUTHOR", 2)
+    monkeypatch.setattr(f"{__name__}.COMPANY", COMPANY.replace("[ada]", "[ada, bob]"))
 
     async def test(board):
         review = await named_by_bob(board, count, age_s)
@@ -494,6 +495,21 @@ def test_only_their_writer_ends_messages_that_the_node_cannot_show(monkeypatch, 
         await sleep(60)
         assert not (await controller.apply(landing)).approved_by
         await show_objections_or_refuse(controller, landing, run_id="", by="bob", shown="")
+
+    on_board(test, "ask")
+
+
+@pytest.mark.certifies(4422)
+@pytest.mark.parametrize("by", ["a sender", "a guest", "customer-7", "bob"])
+def test_no_yes_is_advised_of_a_writer_who_cannot_give_one(monkeypatch, by):
+    monkeypatch.setattr(stored, "MAX_ACTS_PER_AUTHOR", 2)
+
+    async def test(board):
+        review = await named_by_bob(board, 3, 700, by)
+        with pytest.raises(Refused, match=f"cannot show all that {by} wrote") as refused:
+            await says_yes(board, review)
+        for advice in (review["why"], str(refused.value)):
+            assert "merge by hand" in advice and f"of {by}" not in advice
 
     on_board(test, "ask")
 

@@ -60,7 +60,8 @@ async def show_objections_or_refuse(
     async with controller.locked(landing) as apply:
         landing = await apply(None)  # no input: this reads the stored state
         consent, objections = await read_for_review(ReadCache(controller.host, exact=True), landing)
-        if why := sentences.why_unapprovable(objections, giver):
+        approvers = controller.host.company().approvers_of(landing.seat)
+        if why := sentences.why_unapprovable(objections, giver, approvers):
             raise Refused("not_so", why)
         has_read_all = shown == digest_of_acts(objections)
         needed = {one.id for one in consent.objections if not (has_read_all or one.by == giver)}

@@ -59,7 +59,8 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
     check = landing.check
     items = await items_in_title(host, landing)
     consent, objections = await read_for_review(ReadCache(host, exact=False), landing)
-    unapprovable = sentences.why_unapprovable(objections, reader)
+    approvers = host.company().approvers_of(landing.seat)
+    unapprovable = sentences.why_unapprovable(objections, reader, approvers)
     return Review(
         request=landing.request if landing.state == "waiting" else "",
         key=items[0].key if items and landing.keys else "",

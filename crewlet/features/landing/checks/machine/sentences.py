@@ -209,14 +209,18 @@ def not_quoted(landing: Landing) -> str:
     return f"{what}, so only `crewlet review` and the dashboard can give the yes."
 
 
-def why_unapprovable(acts: Sequence[Act], reader: str) -> str:
+def why_unapprovable(acts: Sequence[Act], reader: str, approvers: Sequence[str]) -> str:
     """Say why `reader` cannot approve if an objection's whole text is lost. Else return ''."""
     if not (lost := [one for one in acts if one.is_cut and one.by != reader]):
         return ""
-    by = lost[-1].by
+    # A writer who is no approver, such as a task's sender, cannot end their own words.
+    act = ([one for one in lost if one.by not in approvers] or lost)[-1]
+    way = "Read those words there"
+    if act.by in approvers:
+        way = f"A yes or `automerge` of {act.by} ends those words. Or read them there"
     return (
-        f"The node cannot show all that {by} wrote {lost[-1].where}, so your yes merges nothing. "
-        f"A yes or `automerge` of {by} ends those words. Or read them there, and merge by hand."
+        f"The node cannot show all that {act.by} wrote {act.where}, so your yes merges nothing. "
+        f"{way}, and merge by hand."
     )
 
 
