@@ -10,6 +10,7 @@ from actors.admin import Refused
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.memory.store import MemoryStore
 from crewlet.errors import NodeRefused, TaskFailed
+from crewlet.node.erasure.leader import Leader
 from crewlet.node.erasure.row import ERASURES
 from crewlet.node.erasure.service import Erasures
 from crewlet.node.tables import all_tables
@@ -269,6 +270,57 @@ def test_a_draft_of_a_skill_goes_with_any_of_its_sources(source, is_accepted, mo
         assert MARK not in str(await desk.verb("lesson.ls", state="all"))
         assert [one.what for one in result.kept] == [f"the skill {name}"] * is_accepted
         assert is_accepted or await stored(desk) == []
+
+    play(test)
+
+
+@pytest.mark.parametrize("source", ["turns", "lessons"])
+@pytest.mark.parametrize("erased", ["during the request", "before the request"])
+@pytest.mark.certifies(4423)
+def test_a_draft_that_meets_an_erasure_quotes_nothing_of_it(source, erased, monkeypatch):
+    reflecting = COMPANY.replace("review: false", "review: false, reflect: true")
+    monkeypatch.setattr("tests.node.erasure.desk.COMPANY", reflecting)
+    erase = Leader._erase
+
+    async def test(desk):
+        async def slow_draft():
+            text = MARK if MARK in desk.requests[-1].text else "Ask first."
+            await asyncio.sleep(60)
+            return json.dumps({"description": "How to refund.", "text": text})
+
+        async def add_lesson(number):
+            more = {"key": str(number), "text": f"Rule {number}", "tool": "page_search"}
+            await desk.verb("lesson.add", handle="lead", **more)
+
+        async def begin_draft():
+            if source == "lessons":
+                await add_lesson(3)
+            else:
+                drafts.append(asyncio.create_task(desk.verb("skill.draft", name="a", turns=turns)))
+            await asyncio.sleep(2)
+
+        async def erase_after_draft_has_begun(*args):
+            await begin_draft()
+            await erase(*args)
+
+        node, drafts = desk.node, []
+        desk.scripts[""] = [slow_draft]
+        for number in range(3):
+            await add_lesson(number)
+        lesson = {"key": "rule", "text": MARK, "tool": "page_search"}
+        desk.scripts["lead"] = [Step("remember", lesson)]
+        await node.request("lead", MARK, conversation="ada")
+        await asyncio.sleep(5)
+        turns = [(await node.history("lead", "ada")).exchanges[0].turn_id]
+        if erased == "during the request":
+            await begin_draft()
+            assert desk.scripts[""] == []
+        else:
+            monkeypatch.setattr(Leader, "_erase", erase_after_draft_has_begun)
+        assert (await node.erase("lead", "ada", within_s=300)).state == "done"
+        await asyncio.gather(*drafts, asyncio.sleep(120), return_exceptions=True)
+        assert MARK not in str(await desk.verb("lesson.ls", state="all"))
+        assert await stored(desk) == []
 
     play(test)
 

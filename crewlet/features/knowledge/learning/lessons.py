@@ -7,11 +7,12 @@ seat's model writes or proposes it.
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta
 from typing import Final, Protocol, runtime_checkable
 from weakref import WeakKeyDictionary
 
+from actors.admin import Refused
 from crewlet.broker.coordination.store import MEMORY, Store, delete_unchanged
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
@@ -19,7 +20,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events.bodies import CounterpartyProfileUpdated, LessonChanged, SkillRefined
 from crewlet.events.event_type import Body
 from crewlet.features.knowledge.learning.events import publish
-from crewlet.features.knowledge.learning.lesson import Lesson, Version, check_limits, key_of
+from crewlet.features.knowledge.learning.lesson import DRAFT, Lesson, Version, check_limits, key_of
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
 
@@ -75,6 +76,7 @@ class Lessons:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._cache_by_attempt: WeakKeyDictionary[object, list[Lesson]] = WeakKeyDictionary()
         self._erasure_filters: dict[tuple[str, str], Change] = {}
+        self._drafts_under_way: list[Lesson] = []
         self.activated: list[Callable[[Lesson], None]] = []
 
     @property
@@ -109,12 +111,27 @@ class Lessons:
         """Hide lessons that are being erased from new turns, until `release` is called.
 
         `erase` returns a lesson without its erased versions. Return True if no running turn has
-        already been given such a version.
+        already been given such a version, and no draft is being written from one.
         """
         self._erasure_filters[name] = erase
         attempts = self._cache_by_attempt.items()
         running = (rows for desk, rows in attempts if not getattr(desk, "over", True))
-        return all(erase(row) == row for rows in running for row in rows)
+        return all(erase(row) == row for rows in (*running, self._drafts_under_way) for row in rows)
+
+    @contextmanager
+    def drafting(self, handle: str, proposal: Version) -> Iterator[None]:
+        """Make an erasure of the proposal's sources wait for the block, so that it finds the draft.
+
+        Raises Refused if such an erasure has already begun.
+        """
+        row = Lesson(handle=handle, key=DRAFT, proposal=proposal)
+        if any(erase(row) != row for erase in self._erasure_filters.values()):
+            raise Refused("not_so", "no draft was written: one of its sources is being erased")
+        self._drafts_under_way.append(row)
+        try:
+            yield
+        finally:
+            self._drafts_under_way.remove(row)
 
     def release(self, name: tuple[str, str]) -> None:
         self._erasure_filters.pop(name, None)

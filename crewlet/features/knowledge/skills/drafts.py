@@ -90,11 +90,12 @@ class Drafts:
             draft=True,
             made_from=(*turns, *(f"{handle}/{one.conversation}" for one in turns.values())),
         )
-        texts = [
-            _transcript_text(await self._entries(id, turn), share) for id, turn in turns.items()
-        ]
-        evidence = "\n\n".join(f"# A turn\n{text}" for text in texts)
-        return await self._propose(handle, name, proposal, evidence, {})
+        with self._lessons.drafting(handle, proposal):
+            texts = [
+                _transcript_text(await self._entries(id, turn), share) for id, turn in turns.items()
+            ]
+            evidence = "\n\n".join(f"# A turn\n{text}" for text in texts)
+            return await self._propose(handle, name, proposal, evidence, {})
 
     async def _position(self, id: str) -> tuple[str, Position]:
         """Return the full id of a recorded turn, and what is needed to find its transcript."""
@@ -132,7 +133,7 @@ class Drafts:
             log.info("skill_not_drafted", seat=handle, tool=tool, why=str(error))
 
     async def _try_from_lessons(self, handle: str, tool: str) -> None:
-        rows = await self._lessons.of_seat(handle)
+        rows = await self._lessons.for_model(handle)
         active = {row.key: row.active for row in rows if row.active and row.active.tool == tool}
         words = re.findall(r"[a-z0-9]+", f"{handle} {tool}".lower())
         name = "-".join(words)[: skill_file.MAX_NAME].rstrip("-")
@@ -152,7 +153,8 @@ class Drafts:
             made_from=tuple(one for key in chosen for one in _learned_in(handle, active[key])),
         )
         lines = [f"Lessons for the tool {tool}:", *(f"- {active[key].text}" for key in chosen)]
-        await self._propose(handle, name, proposal, "\n".join(lines), {TOOLS: tool})
+        with self._lessons.drafting(handle, proposal):
+            await self._propose(handle, name, proposal, "\n".join(lines), {TOOLS: tool})
 
     async def _propose(
         self, handle: str, name: str, proposal: Version, evidence: str, metadata: dict[str, str]
