@@ -4,10 +4,14 @@ import asyncio
 
 import pytest
 
+from actors import failpoints
 from crewlet import Abandon, Nak, Suspend
 from crewlet.errors import AskRefused, NodeRefused, TaskFailed
+from crewlet.features.delegation.a2a import closing
+from crewlet.features.delegation.a2a.replies import ReplyOutbox
 from crewlet.turns.durable.rows import STEPS
 from tests.node.callers import office as offices
+from tests.node.erasure.traces import MARK, in_broker
 from tests.node.operated import settled
 from tests.node.tasks.fleet import BROKERS
 from tests.turns.durable.shop import DAY_S, play
@@ -110,6 +114,30 @@ def test_an_erasure_reaches_the_colleagues_and_undoes_nothing(broker, tmp_path):
         assert (await shop.far.runs.all(), shop.undone) == ([], [])
 
     play(joining, test, broker, tmp_path, ("n1", "n2"), COMPANY)
+
+
+@pytest.mark.certifies(4424)
+@pytest.mark.parametrize("slow_step", [(ReplyOutbox, "go_on"), (closing, "add_row")])
+def test_an_answer_that_the_sweep_delivers_late_does_not_outlive_an_erasure(monkeypatch, slow_step):
+    step, has_begun = getattr(*slow_step), asyncio.Event()
+
+    async def slow(*args):
+        has_begun.set()
+        await asyncio.sleep(30)
+        return await step(*args)
+
+    async def test(shop):
+        await shop.far.send("dev", f"ops={MARK}", id="a", conversation="ada")
+        async with asyncio.timeout(600):
+            await has_begun.wait()
+        assert (await shop.far.erase("dev", "ada", within_s=300)).state == "done"
+        await asyncio.sleep(60)
+        assert await shop.far.broker.store.list(STEPS.bucket) == []
+        assert await in_broker(shop.far.broker) == []
+
+    monkeypatch.setattr(ReplyOutbox, "send", lambda *_: asyncio.sleep(0, ""))
+    monkeypatch.setattr(*slow_step, slow)
+    play(joining, test, company=COMPANY)
 
 
 @BROKERS
@@ -219,3 +247,29 @@ def test_an_agent_that_asks_a_third_seat_gives_its_final_answer():
         return await office.node.request("desk", "Price?", conversation="ada")
 
     assert office.play(story) == '{"lead":"It costs 7."}'
+
+
+@pytest.mark.certifies(3603)
+def test_a_crash_after_the_answer_is_stored_loses_nothing_and_asks_once(monkeypatch):
+    desk = f"  - {{name: desk, handler: {{python: '{__name__}:consulting'}}}}\n"
+    office = offices.Office(offices.COMPANY + desk, lead=[offices.reply("It costs 7.")])
+    has_crashed = asyncio.Event()
+
+    def crash(step):
+        if step == "after_answer_published" and not has_crashed.is_set():
+            office.kill(office.node)
+            has_crashed.set()
+
+    async def story():
+        await office.node.send("desk", "Price?", id="a")
+        async with asyncio.timeout(600):
+            await has_crashed.wait()
+            await office.start()
+            answer = await office.node.answer("desk", "a")
+        await asyncio.sleep(120)
+        return answer, [one["state"] for one in await office.verb("channel.ls", all=True)]
+
+    monkeypatch.setattr(failpoints, "_armed", {"after_answer_published": None})
+    monkeypatch.setattr(failpoints, "_hit", crash)
+    assert office.play(story) == ('{"lead":"It costs 7."}', ["closed"])
+    assert len(office.requests) == 1

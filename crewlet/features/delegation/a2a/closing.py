@@ -7,7 +7,9 @@ several colleagues, it is stored with that handler's task instead (`Channel.answ
 Each step is idempotent, so any node can continue after an interruption.
 """
 
+from collections.abc import Set
 from contextlib import suppress
+from typing import Final
 
 import msgspec
 import structlog
@@ -30,6 +32,9 @@ from crewlet.framework.feature import Host
 from crewlet.turns.context import AnswerRow
 from crewlet.turns.durable.rows import StepRow, StoredStep, add_row
 
+WITHHELD_S: Final = 3600.0
+"""How long an erased channel is remembered. A sweep may have read it before the erasure."""
+
 log = structlog.get_logger(__name__)
 
 
@@ -41,9 +46,30 @@ class ChannelCloser:
         self._channels = channels
         self._queue = host.queue
         self._clock = host.clock
+        self._delivering: list[str] = []
+        self._withheld_until: dict[str, float] = {}
+
+    def withhold(self, ids: Set[str]) -> bool:
+        """Deliver no reply of these channels, which are being erased.
+
+        Return whether none of their deliveries is under way.
+        """
+        now = self._clock.monotonic()
+        current = {id: until for id, until in self._withheld_until.items() if until > now}
+        self._withheld_until = current | dict.fromkeys(ids, now + WITHHELD_S)
+        return ids.isdisjoint(self._delivering)
 
     async def deliver(self, channel: Channel) -> None:
         """Deliver the reply and close. Call this only after the answering turn has completed."""
+        if (until := self._withheld_until.get(channel.id)) and until > self._clock.monotonic():
+            return
+        self._delivering.append(channel.id)
+        try:
+            await self._deliver(channel)
+        finally:
+            self._delivering.remove(channel.id)
+
+    async def _deliver(self, channel: Channel) -> None:
         assert channel.state == "answered" and channel.reply is not None
         if channel.answer_row is not None:
             await self._store_answer(channel, channel.answer_row, channel.reply)

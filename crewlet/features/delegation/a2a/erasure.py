@@ -6,6 +6,7 @@ from typing import Final
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.coordination.table import Row
 from crewlet.features.delegation.a2a.channel import Channel, is_channel_id
+from crewlet.features.delegation.a2a.closing import ChannelCloser
 from crewlet.features.delegation.a2a.store import ROWS
 from crewlet.framework.erasure import Eraser, TableIndex, parts_of_question
 from crewlet.storage.event_store.scope import Part, Scope
@@ -23,8 +24,9 @@ class QuestionEraser(Eraser):
     tables = (ROWS,)
     indexes = (INDEX,)
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, closer: ChannelCloser) -> None:
         self._store = store
+        self._closer = closer
 
     async def find(self, scope: Scope) -> Iterable[Part]:
         """Return the conversation's questions to colleagues, from their stored rows.
@@ -40,6 +42,9 @@ class QuestionEraser(Eraser):
                 if one.closed_at is None:  # the asker's tasks still wait for the answer
                     parts += [Part("open", one.asker, task.id) for task in one.tasks]
         return parts
+
+    def stop_here(self, scope: Scope) -> bool:
+        return self._closer.withhold(scope.questions)
 
     async def erase(self, scope: Scope) -> None:
         for id in sorted(filter(is_channel_id, scope.questions)):

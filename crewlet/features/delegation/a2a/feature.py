@@ -33,7 +33,7 @@ class A2AService:
 
     def __init__(self, host: Host) -> None:
         self.channels = ChannelStore(host.store)
-        closing = ChannelCloser(host, self.channels)
+        self.closing = closing = ChannelCloser(host, self.channels)
         self.asking = AskService(host, self.channels, closing)
         self.answering = ReplyOutbox(self.channels, closing, host.company)
         self.sweep = ChannelMaintenance(host, self.channels, self.answering)
@@ -54,7 +54,7 @@ async def setup(host: Host) -> Parts:
         outboxes=(a2a.answering,),
         singletons=(Singleton("channels", a2a.sweep.run),),
         open_ids=(a2a.open_ids,),
-        erasers=(QuestionEraser(host.store),),
+        erasers=(QuestionEraser(host.store, a2a.closing),),
         provides=(a2a,),
         asks=a2a.asking,
     )
