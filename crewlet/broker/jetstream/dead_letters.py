@@ -112,13 +112,31 @@ class DeadLetters:
             if len(stored) >= limit or start <= state["first_seq"]:
                 break
             span *= 8
+        after = stored[-1].sequence if stored else start - 1
+        stored += await self._from_leader(pattern, after, state["last_seq"])
         heads = [await self._head(one) for one in reversed(stored[-limit:])]
         return [head for head in heads if head is not None]
+
+    async def _from_leader(self, pattern: str, after: int, last: int) -> list[StreamMessage]:
+        """Return the matches after the sequence `after` and up to `last`, with their bodies.
+
+        In a cluster, the headers may have come from a replica that lacks the newest messages.
+        """
+        found = []
+        while after < last:
+            one = await self._api.message(names.DLQ, {"seq": after + 1, "next_by_subj": pattern})
+            if one is None:
+                break
+            found.append(one)
+            after = one.sequence
+        return found
 
     async def _head(self, stored: StreamMessage) -> LetterHead | None:
         letter = _letter(stored)
         if letter is None:
             return None
+        if SIZE not in stored.headers:  # it has come with its body
+            return head_of(letter)
         if EVENT not in stored.headers:
             whole = await self.get(letter.id)
             return None if whole is None else head_of(whole)
