@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import secrets
 from collections.abc import AsyncGenerator, Iterator, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -17,6 +18,7 @@ import msgspec
 
 from actors.ports import Unavailable
 from crewlet import topics
+from crewlet.broker.coordination.store import CHANNELS, RUNS
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.backups import snapshot_file
@@ -37,8 +39,16 @@ WINDOW_BYTES: Final = 2**20
 LATE_BATCH: Final = 1000
 LATE_BYTES: Final = 16 * 2**20
 LATE_BATCHES: Final = 1000
+CATCH_UP_ROUNDS: Final = 20
 
-_COPIED_FIRST: Final = (names.ATTEMPTS, OWNERSHIP, names.NOTIFICATIONS, names.AGENT)
+_WAITS: Final = tuple(names.bucket(names.log_of(one)) for one in (CHANNELS, RUNS))
+"""The streams of what tasks wait for: their questions to colleagues, and their runs."""
+
+_CAUGHT_UP: Final = (names.AGENT, OWNERSHIP, names.NOTIFICATIONS, names.AGENT, *_WAITS)
+"""One round of `_catch_up`. It has the mailboxes twice: the first time for a message that is
+settled and deleted right after the ledger is read, and the second for what its turn has sent."""
+
+_COPIED_FIRST: Final = (names.ATTEMPTS, OWNERSHIP, names.NOTIFICATIONS, names.AGENT, *_WAITS)
 """These streams record that work is done, by a row or by deleting its message. They are copied
 before the work's results, so a restore may repeat work done during the backup, but skips none.
 The streams of the tables with `backup="first"` come before these."""
@@ -52,6 +62,17 @@ class _LeftOut(NamedTuple):
 
     not_restored: tuple[str, ...]
     never: tuple[str, ...]
+
+
+@dataclass
+class _Copy:
+    """A stream's file so far. It lacks the messages from the sequence `start` on."""
+
+    stream: str
+    path: Path
+    never: tuple[str, ...]
+    messages: int
+    start: int
 
 
 def _stream_of(table: StoreTable[Any]) -> str:
@@ -97,13 +118,14 @@ async def snapshot(
         streams = [one for one in await our_streams(api) if events or one != names.EVENTS]
         first = {_stream_of(table) for table in tables if table.backup == "first"}
         streams.sort(key=lambda stream: stream not in first)
-        leases = None
+        unsealed: dict[str, _Copy] = {}
+        copied_at: dict[str, datetime] = {}
         for stream in streams:
             left_out = _LeftOut(
                 _subjects(tables, stream, "not_restored"), _subjects(tables, stream, "never")
             )
             try:
-                messages = await _copy(api, stream, file_of(folder, stream), left_out)
+                copy = await _copy(api, stream, file_of(folder, stream), left_out)
             except (ApiError, Unavailable) as error:
                 if missing is None:
                     raise
@@ -111,29 +133,59 @@ async def snapshot(
                 await asyncio.to_thread(file_of(folder, stream).unlink, missing_ok=True)
                 missing[stream] = str(error)
                 continue
-            if stream == OWNERSHIP:
-                leases = messages, datetime.now(UTC)
-            else:
-                yield await _sealed(folder, stream, messages, datetime.now(UTC))
-        if leases is not None:
+            if stream not in _CAUGHT_UP:
+                yield await _sealed(copy, datetime.now(UTC))
+                continue
+            unsealed[stream] = copy
+            copied_at[stream] = datetime.now(UTC)
+            if stream == _WAITS[-1]:
+                await _catch_up(api, unsealed)
+                copied_at = dict.fromkeys(unsealed, datetime.now(UTC))
+        if OWNERSHIP in unsealed:
             # Streams that were copied later may name newer revisions of leases. The last revision
             # is stored, so that a lease taken after a restore gets a higher one.
-            last = (await api.call(f"STREAM.INFO.{OWNERSHIP}"))["state"]["last_seq"]
-            await _write(file_of(folder, OWNERSHIP), [Reached(last)])
-            yield await _sealed(folder, OWNERSHIP, *leases)
+            await _write(unsealed[OWNERSHIP].path, [Reached(await _last_of(api, OWNERSHIP))])
+        for stream, copy in unsealed.items():
+            yield await _sealed(copy, copied_at[stream])
 
 
-async def _sealed(folder: Path, stream: str, messages: int, at: datetime) -> StreamCopy:
-    size, digest = await asyncio.to_thread(snapshot_file.seal, file_of(folder, stream))
-    return StreamCopy(stream=stream, at=at, messages=messages, bytes=size, sha256=digest)
+async def _catch_up(api: Api, copies: dict[str, _Copy]) -> None:
+    """Append the late messages of these streams, until `_WAITS` are unchanged during a round.
+
+    A task that waits is in its run's row, and before and after that in a message. It moves both
+    ways, so with any order of the copies it could be in neither, and would never go on. A round
+    takes milliseconds. If each has a change, only a task that moves in the last is at risk.
+    """
+    watched = [one for one in _WAITS if one in copies]
+    failures = 0
+    for left in reversed(range(CATCH_UP_ROUNDS)):
+        try:
+            before = [await _last_of(api, one) for one in watched]
+            for stream in filter(copies.__contains__, _CAUGHT_UP):
+                await _copy_late(api, copies[stream])
+            if [await _last_of(api, one) for one in watched] == before:
+                return
+        except ApiError, Unavailable:
+            failures += 1
+            if failures == TRIES or not left:
+                raise
+
+
+async def _last_of(api: Api, stream: str) -> int:
+    return int((await api.call(f"STREAM.INFO.{stream}"))["state"]["last_seq"])
+
+
+async def _sealed(copy: _Copy, at: datetime) -> StreamCopy:
+    size, digest = await asyncio.to_thread(snapshot_file.seal, copy.path)
+    return StreamCopy(stream=copy.stream, at=at, messages=copy.messages, bytes=size, sha256=digest)
 
 
 async def _write(path: Path, frames: list[Frame]) -> None:
     await asyncio.to_thread(snapshot_file.append, path, frames)
 
 
-async def _copy(api: Api, stream: str, path: Path, left_out: _LeftOut) -> int:
-    """Copy a stream, and return its number of messages.
+async def _copy(api: Api, stream: str, path: Path, left_out: _LeftOut) -> _Copy:
+    """Copy a stream to `path`.
 
     It takes up to TRIES tries, because a snapshot fails if a consumer of the stream ends meanwhile.
     """
@@ -143,8 +195,8 @@ async def _copy(api: Api, stream: str, path: Path, left_out: _LeftOut) -> int:
     return await _copy_once(api, stream, path, left_out)
 
 
-async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> int:
-    """Make one attempt to copy a stream to `path`, and return its number of messages.
+async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> _Copy:
+    """Make one attempt to copy a stream to `path`.
 
     The server's snapshot is used, unless the stream has subjects that must never be in a backup. It
     is then copied message by message.
@@ -155,8 +207,9 @@ async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> i
         info = await api.call(f"STREAM.INFO.{stream}", {"subjects_filter": subject})
         if info["state"].pop("subjects", None):  # the server's snapshot can leave nothing out
             await _write(path, [Head(info["config"], info["state"], forget, by_message=True)])
-            await _copy_late(api, stream, 1, path, left_out.never)
-            return int(info["state"]["messages"])
+            copy = _Copy(stream, path, left_out.never, info["state"]["messages"], start=1)
+            await _copy_late(api, copy)
+            return copy
     consumers = [name async for name in api.pages(f"CONSUMER.NAMES.{stream}", "consumers")]
     durables = tuple(
         one for one in consumers if names.is_durable(one) or one.startswith(names.SOURCE_PREFIX)
@@ -183,11 +236,12 @@ async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> i
                 api.connection.send(message.reply)
         if status(message) not in ("", "204"):
             raise Unavailable(f"the snapshot of {stream} failed: {dict(message.headers)}")
+    copy = _Copy(stream, path, left_out.never, state["messages"], start=state["last_seq"] + 1)
     if config["max_msgs_per_subject"] > 0 or stream == names.AGENT:
-        await _copy_late(api, stream, state["last_seq"] + 1, path, left_out.never)
+        await _copy_late(api, copy)
     elif stream == names.EVENTS:  # an erasure may have replaced a pack meanwhile
-        await _copy_late(api, stream, state["last_seq"] + 1, path, (), topics.PACK_RESTS)
-    return int(state["messages"])
+        await _copy_late(api, copy, topics.PACK_RESTS)
+    return copy
 
 
 async def _config_of(api: Api, stream: str, consumer: str) -> dict[str, Any]:
@@ -201,19 +255,18 @@ async def _config_of(api: Api, stream: str, consumer: str) -> dict[str, Any]:
     return config | {"deliver_policy": "by_start_sequence", "opt_start_seq": start}
 
 
-async def _copy_late(
-    api: Api, stream: str, start: int, path: Path, never: Sequence[str], only: str = ""
-) -> None:
-    """Append the messages from the sequence `start` on to `path`, except the subjects `never`.
+async def _copy_late(api: Api, copy: _Copy, only: str = "") -> None:
+    """Append the messages that the copy lacks, except the subjects `never`, and move its `start`.
 
     `only` is a pattern that they must match.
     """
-    omitted = tuple(subject.removesuffix(">") for subject in never)
+    stream = copy.stream
+    omitted = tuple(subject.removesuffix(">") for subject in copy.never)
     name = f"{names.PROBE_PREFIX}{secrets.token_hex(8)}"
     config = {
         "name": name,
         "deliver_policy": "by_start_sequence",
-        "opt_start_seq": start,
+        "opt_start_seq": copy.start,
         "filter_subject": only,
         "ack_policy": "none",
         "mem_storage": True,
@@ -232,7 +285,8 @@ async def _copy_late(
             while len(late) < LATE_BATCH and not status(message := await _next(deliveries, stream)):
                 delivered += 1
                 late.append(_late_frame(message, delivered))
-        await _write(path, [one for one in late if not one.subject.startswith(omitted)])
+        await _write(copy.path, [one for one in late if not one.subject.startswith(omitted)])
+        copy.start = late[-1].sequence + 1 if late else copy.start
         if status(message) in ("404", "408"):  # the server had no further message
             await api.call(f"CONSUMER.DELETE.{stream}.{name}")
             return

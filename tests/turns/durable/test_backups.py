@@ -1,0 +1,82 @@
+"""Tasks begin and cease to wait while a backup copies one stream after the other."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+from crewlet import Suspend
+from crewlet.broker.jetstream import names
+from crewlet.broker.jetstream.backups import snapshots
+from crewlet.errors import NodeRefused
+from tests.broker.test_snapshots import running, stage
+from tests.turns.durable.shop import play
+
+pytestmark = pytest.mark.real
+
+COMPANY = "name: Shop\nroles: [{name: dev, max_concurrent: 20}, {name: ops, max_concurrent: 20}]"
+AFTER = (names.ATTEMPTS, snapshots.OWNERSHIP, names.AGENT, "KV_crewlet_runs", names.EVENTS)
+KINDS = ("signal", "run", "consult", "held")
+
+
+async def handler(shop, turn):
+    if turn.seat.handle == "ops":
+        return "answer"
+    (id,) = turn.task_ids
+    if id.startswith("run"):
+        return Suspend(id, holds_seat=False) if turn.events[0].type == "task_assigned" else "done"
+    if id.startswith("held"):  # it is a message when the backup begins, and then waits
+        await shop.gates[id].wait()
+    await turn.wait("manager")
+    if id.startswith("consult"):
+        await turn.consult("check", {"ops": "In stock?"})
+    return "done"
+
+
+async def let_go_on(shop, id):
+    if id.startswith("run"):
+        await shop.far.runs.completed("dev", id, "built")
+    else:
+        with suppress(NodeRefused):  # the backup has its end
+            await shop.far.signal("dev", id, "manager", "yes")
+    return await shop.far.answer("dev", id, timeout_s=60)
+
+
+@pytest.mark.certifies(4540)
+def test_each_task_goes_on_after_the_restore(tmp_path, monkeypatch):
+    ids = [f"{kind}-{stream}" for stream in AFTER for kind in KINDS]
+    copy = snapshots._copy
+
+    async def back_up(shop):
+        async def copy_and_go_on(api, stream, *more):
+            copied = await copy(api, stream, *more)
+            if stream in AFTER:
+                await asyncio.gather(*(let_go_on(shop, f"{x}-{stream}") for x in KINDS[:-1]))
+                shop.gates[f"held-{stream}"].set()
+                await shop.waits(f"held-{stream}")
+                await asyncio.sleep(1.5)  # settled messages are deleted once a second
+            return copied
+
+        shop.gates = {id: asyncio.Event() for id in ids}
+        for id in ids:
+            await shop.far.send("dev", "Refund", id=id, conversation=id)
+            await (shop.tried(id) if id.startswith("held") else shop.reaches(id, "running"))
+        monkeypatch.setattr(snapshots, "_copy", copy_and_go_on)
+        await stage(shop.far.broker, tmp_path / "new")
+
+    async def restore():
+        async with running(tmp_path / "new"):
+            pass
+
+    async def go_on(shop):
+        answers = await asyncio.gather(*(let_go_on(shop, id) for id in ids))
+        assert answers == ["done"] * len(ids)
+
+    async def ungated(shop, turn):
+        shop.gates = dict.fromkeys(ids, gate := asyncio.Event())
+        gate.set()
+        return await handler(shop, turn)
+
+    play(handler, back_up, "jetstream", tmp_path / "old", company=COMPANY)
+    asyncio.run(restore())
+    play(ungated, go_on, "jetstream", tmp_path / "new/stream", company=COMPANY)
