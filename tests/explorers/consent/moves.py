@@ -13,6 +13,7 @@ from tests.explorers.consent.story import Story
 
 MOST_ITEMS = 4
 PRAISE = "This is careful work, and it reads well. " * 15
+LOG = "A line of a pasted log.\n" * 800
 
 FIELDS = {
     "state": (6, lambda m: m.pick("dropped", "dropped", "done", "todo", "doing", "review")),
@@ -303,15 +304,23 @@ class Moves:
         on = self.pick("pull", "pull", "issue") if self._world.forge.open_pull(key) else "issue"
         own = {APPROVE: 3, AUTOMERGE: 3, "crewlet refuse": 1, THANKS: 1, self.words(): 4}
         own |= {f"{self.words()}\n{AUTOMERGE}": 1, PRAISE + self.words(): 1}
-        match self.weighted({"post": 6, "review": 3, "describe": 1, "delete_post": 2}):
+        steps = {"post": 6, "review": 3, "describe": 1, "delete_post": 2}
+        steps |= {"open_issue": 1, "post_on_other": 1, "post_while_closed": 1}
+        match step := self.weighted(steps):
             case "post":
                 self._play("post", by, key, on, self.weighted(own))
             case "review":
                 self._play("review", by, key, self.pick("", "", self.words()))
             case "describe":
                 self._play("describe", by, key, on, self.words())
-            case step:
+            case "open_issue" | "post_while_closed":
+                self._play(step, self.pick("ada", "bob"), key, self.words())
+            case "post_on_other":
+                self._play(step, by, key, self.item(but=key), self.pick(LOG, self.words()))
+            case _:
                 self._play(step)
+        if self.one_in(3):  # it ends only its giver's words, so the node must know whose they are
+            self._play("automerge", self.person(), key)
 
     # -- agents -------------------------------------------------------------------------
 

@@ -64,6 +64,37 @@ class PeopleOnForge(People):
             self.history.act(by, "words", key)
         self._wait_unread()
 
+    def open_issue(self, by, key, text):
+        """A new issue for no agent names the item. That counts from the node's next poll."""
+        self.world.forge.api(by, "POST", "issues", title="A worry", body=f"Not {key} yet. {text}")
+        self._counts_after_poll(by, key)
+
+    def post_on_other(self, by, key, other, text):
+        """A comment on the issue of the item `other` names the item in its last line."""
+        if other != key and (number := self._issues.get(other)):
+            body = f"{text}\n\nDo not merge {key}."
+            self.world.forge.api(by, "POST", f"issues/{number}/comments", body=body)
+            self.history.act(by, "words", other, certain=False)
+            self._counts_after_poll(by, key)
+
+    def _counts_after_poll(self, by, key):
+        self.history.act(by, "words", key, certain=False)
+        self.wait(READ_WITHIN_S)
+        self.history.act(by, "words", key, certain=self.history.is_open_item(key))
+
+    def post_while_closed(self, by, key, text):
+        """Ada closes the item's issue, a person comments there, and Ada reopens it."""
+        if (number := self._issues.get(key)) and self.history.is_open(key):
+            api = self.world.forge.api
+            api("ada", "PATCH", f"issues/{number}", state="closed")
+            self.history.act("ada", "no", key, certain=False)
+            self.wait(READ_WITHIN_S)
+            api(by, "POST", f"issues/{number}/comments", body=text)
+            self.wait()
+            api("ada", "PATCH", f"issues/{number}", state="open")
+            self.history.act(by, "words", key, text)
+            self.wait(READ_WITHIN_S)
+
     def delete_post(self):
         """The author of the latest comment deletes it. If it was a yes, it is one no more."""
         if self._posts:

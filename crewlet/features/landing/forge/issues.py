@@ -81,9 +81,13 @@ def source_of(issue: Payload) -> str:
     return f"From {fields.short(issue, 'html_url')}, by {fields.name(issue, 'user', 'login')}."
 
 
+def text_of(issue: Payload) -> str:
+    return f"{fields.text(issue, 'title')}\n{fields.text(issue, 'body')}"
+
+
 def digest_of_issue(issue: Payload) -> str:
     """Return a digest of the title and the text, to detect edits. Ticking a box is no edit."""
-    return digest_of_body(f"{fields.text(issue, 'title')}\n{fields.text(issue, 'body')}")
+    return digest_of_body(text_of(issue))
 
 
 def digest_of_body(text: str) -> str:

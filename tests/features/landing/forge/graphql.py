@@ -4,6 +4,8 @@ It knows each operation by its text, so a changed one must be compared with the 
 GitHub, a refusal has the status 200 and `errors`.
 """
 
+from functools import partial
+
 import httpx2
 
 OF_NUMBER = (
@@ -38,16 +40,16 @@ def last_edit(server, by, owner, name, number):
     return {"repository": {"issue": {"lastEditedAt": server.edited.get(number)}}}
 
 
-def content_edits(server, by, owner, name, number):
+def content_edits(server, by, owner, name, number, of="pullRequest"):
     """After its first edit, a text's history also has its original. An app has no `[bot]` here."""
-    need(server, "Pull requests")
+    need(server, "Issues" if of == "issue" else "Pull requests")
     nodes = []
     for login, at in server.edits.get(number, ()):
         kind = "Bot" if login.endswith("[bot]") else "User"
         editor = {"__typename": kind, "login": login.removesuffix("[bot]")}
         nodes.append({"editedAt": at, "editor": editor})
     edits = {"totalCount": len(nodes), "nodes": nodes[:100]}
-    return {"repository": {"pullRequest": {"userContentEdits": edits}}}
+    return {"repository": {of: {"userContentEdits": edits}}}
 
 
 def place_in_queue(server, by, owner, name, number):
@@ -74,6 +76,7 @@ EDITS = "userContentEdits(first: 100) { totalCount nodes { editedAt editor { __t
 
 OPERATIONS = {
     OF_NUMBER % ("pullRequest", EDITS): content_edits,
+    OF_NUMBER % ("issue", EDITS): partial(content_edits, of="issue"),
     OF_NUMBER % ("issue", "lastEditedAt"): last_edit,
     OF_NUMBER % ("pullRequest", "id state isInMergeQueue"): place_in_queue,
     "mutation($id: ID!) { dequeuePullRequest(input: {id: $id}) { clientMutationId } }": dequeue,

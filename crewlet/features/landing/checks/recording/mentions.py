@@ -21,6 +21,7 @@ from crewlet.features.approvals.names import own_names_in
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.recording.messages import acts_in
 from crewlet.features.landing.checks.recording.recorder import Recorder
+from crewlet.features.landing.checks.storage.acts import ON_ITEMS, key_of
 from crewlet.features.landing.checks.storage.texts import Text, keep_text
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
@@ -56,10 +57,13 @@ def keys_of(text: str, company: Company, *, is_yes: bool = False) -> dict[str, b
     return named | dict.fromkeys(refused_keys(text, company.projects), True)
 
 
-async def record_on_named(host: Host, keys: Mapping[str, bool], act: Act, text: str = "") -> None:
+async def record_on_named(
+    host: Host, keys: Mapping[str, bool], act: Act, text: str = "", *, once: bool = False
+) -> None:
     """Store the act on each open item among `keys`. Raises LogRefusal and StoreUnavailable.
 
-    `text` is the whole text of a post on a forge.
+    `text` is the whole text of a post on a forge. With `once`, an item that has an act with this
+    text gets no second one.
     """
     recorder = host.find(Recorder)
     for index, (key, is_no) in enumerate(keys.items()):
@@ -67,6 +71,9 @@ async def record_on_named(host: Host, keys: Mapping[str, bool], act: Act, text: 
         item = await read_item(host.state_logs, key, stale=index > 0)
         if recorder and item and item.state not in ("done", "dropped"):
             text_key = text and await keep_text(host.store, item.id, Text(item.key, text))
+            row = await ON_ITEMS.get(host.store, key_of(item.id)) if once else None
+            if row and any(one.text_key == text_key for one in row.acts if text_key):
+                continue
             # "words" is the effect of an ordinary comment. It voids an earlier approval too.
             mention = replace(act, effect="no" if is_no else "words", operation=MENTION)
             await recorder.record_on_item(item.id, replace(mention, text_key=text_key))

@@ -48,8 +48,8 @@ class EditFinder:
     async def _copy_issue_edit(self, link: ForgeLink) -> None:
         """Copy the issue's new text, if its author has write access to the repository.
 
-        The forge does not name the editor. Only the author and people with write access can edit
-        an issue, so with such an author the editor is sure to have write access too.
+        Only the author and people with write access can edit an issue, so with such an author the
+        editor is sure to have write access too. If the forge names no editor, it is the author.
         """
         context = self._context
         # Read the issue again: the poll's copy may be older than the digest stored in `link`.
@@ -59,7 +59,16 @@ class EditFinder:
             return
         digest = issues.digest_of_issue(issue)
         if link.issue_digest not in ("", digest):  # with '', no earlier text is known to compare
-            edit = self._edit(digest, author_of(issue), seconds(issue, "updated_at"))
+            edits = await context.forge.description_edits(
+                self._thread.number, context.ages.filed(self._item), of_issue=True
+            )
+            *earlier, (editor, _) = sorted(
+                (edits or {author_of(issue): 0.0}).items(), key=lambda one: one[1]
+            )
+            for login, at in earlier:  # the last editor's `automerge` must not end their words
+                note = self._edit(digest, login, at)
+                await self._copy_edit(note, "The issue was edited.", is_collaborator=False)
+            edit = self._edit(digest, editor, seconds(issue, "updated_at"))
             await self._copy_edit(edit, issues.edit_of(issue), is_collaborator=True)
         await context.links.change(self._item.id, lambda link: replace(link, issue_digest=digest))
 

@@ -281,6 +281,10 @@ class IssueFiler:
                 quoted=record if quoted else None,
             ),
         )
+        # The quote is in the reopener's name. Their `automerge` must not end a colleague's words.
+        for one in quoted:
+            if sender_of(one) != sender_of(event):
+                await (await self._context.copier_for(one, item)).record_without_copy()
         comment = issues.discussion([*map(post_of, quoted)], omitted)
         await self._change(event, item, state="todo", assignee=seat, comment=comment)
         if quoted:

@@ -75,16 +75,23 @@ class PollContext:
         post that is not copied to those items as a comment. A post by a guest, who has no role in
         the company, is ignored.
         """
+        text, url = issues.whole_text_of(post_of(post)), fields.short(post_of(post), "html_url")
+        await self.record_text(post, keys, text, url)
+
+    async def record_text(
+        self, post: Delivery, keys: Mapping[str, bool], text: str, url: str, *, once: bool = False
+    ) -> None:
+        """Like `record`, for the `text` at `url`. See `record_on_named` for `once`."""
         if keys and not (by := self.people.author(sender_of(post))).guest:
             act = Act(
                 effect="words",
                 by=by.name,
                 at=datetime.fromtimestamp(post.at, UTC) - max_clock_offset(self.forge.api.skew),
-                text=f"(wrote at {fields.short(post_of(post), 'html_url')})",
+                text=f"(wrote at {url})",
                 is_cut=True,
                 thread=number_of(post),
             )
-            await record_on_named(self.host, keys, act, issues.whole_text_of(post_of(post)))
+            await record_on_named(self.host, keys, act, text, once=once)
 
     async def check_collaborator(self, one: Delivery) -> bool:
         """Whether the sender may push or has a role. If that is unknown, tell an approver."""

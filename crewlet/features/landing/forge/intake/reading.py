@@ -18,10 +18,11 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
+from crewlet.company import Company
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.recording.mentions import keys_of
 from crewlet.features.landing.checks.storage.landings import LandingStore
-from crewlet.features.landing.forge import acts, issues, posts
+from crewlet.features.landing.forge import acts, description, issues, posts
 from crewlet.features.landing.forge.copying import MAX_REMEMBERED_POSTS, sender_of
 from crewlet.features.landing.forge.description import commit_title
 from crewlet.features.landing.forge.forges import Forges
@@ -33,12 +34,13 @@ from crewlet.features.landing.forge.people import MAY_ONLY_OBJECT
 from crewlet.features.landing.forge.posts import PostDigest, PostDigests
 from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.features.landing.polling.cursors import Cursor
-from crewlet.features.landing.polling.deliveries import AT_ONCE_S, EDITED_AT, Delivery
+from crewlet.features.landing.polling.deliveries import AT_ONCE_S, EDITED_AT, Delivery, seconds
 from crewlet.features.landing.polling.failures import ThreadFailures
 from crewlet.features.landing.polling.poller import ENTRIES_PER_SAVE, NotYet, Thread
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.results import Detail
+from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 from crewlet.storage.statelog.domain import Rejected
 
@@ -179,8 +181,24 @@ class Intake:
                 await self._copy_objections(thread, item)
                 await edits.copy_text_edits()
             await edits.record_changed_approvals()
+        else:
+            await self._record_description(thread)
         if refusal:
             raise PostFailed("refused", refusal)
+
+    async def _record_description(self, thread: Thread) -> None:
+        """Store the title and text of a thread without an item on each item that they name."""
+        context = self._context
+        opening = next((one for one in thread.history if one.payload["action"] == "opened"), None)
+        text = issues.whole_text_of({"body": issues.text_of(thread.issue)})
+        keys = keys_of(text, context.company)
+        if opening and keys:
+            if description.START in text and sender_of(opening) == await self._forge.me():
+                return  # the node's own pull request, which is not linked to its item yet
+            # No timeline lists an edit, so a later text is dated by the thread's last change.
+            at = opening.at if thread.is_new(opening) else seconds(thread.issue, "updated_at")
+            url = fields.short(thread.issue, "html_url")
+            await context.record_text(replace(opening, at=at), keys, text, url, once=True)
 
     async def _apply_event(self, thread: Thread, event: Delivery) -> None:
         item = await self._context.item_of(thread.number)
@@ -259,6 +277,7 @@ class Intake:
                 post.at, item, is_new=thread.is_new(post), read_until=thread.cursor.since
             )
             await copier.copy_post(context.op_id(post), timing)
+            await context.record(post, _keys_cut_off(post, item, context.company))
         else:
             await self._links.change(item.id, lambda link: _with_omitted(link, post))
 
@@ -309,6 +328,15 @@ def _known_by_time(
     until = filed_at + AT_ONCE_S if thread.number == link.issue else 0
     old = (one for one in all_posts if not thread.is_new(one))
     return posts.digests_of(one for one in old if one.at in copied or one.at <= until)
+
+
+def _keys_cut_off(post: Delivery, item: Detail, company: Company) -> dict[str, bool]:
+    """Return the other items' keys that a long post has only beyond its copy, like `keys_of`."""
+    whole, copied = (
+        keys_of(text_of(posts.post_of(post)), company)
+        for text_of in (issues.whole_text_of, issues.copied_text_of)
+    )
+    return {key: is_no for key, is_no in whole.items() - copied.items() if key != item.key}
 
 
 def _is_open(item: Detail | None) -> bool:

@@ -135,8 +135,10 @@ class Forge(ABC):
         An edit has no event, and a later comment hides its time, so each change counts."""
         return not 0 < seconds(issue, "updated_at") <= since
 
-    async def description_edits(self, number: int, since: float) -> dict[str, float] | None:
-        """Return when each person last edited a pull request's description, after that time.
+    async def description_edits(
+        self, number: int, since: float, *, of_issue: bool = False
+    ) -> dict[str, float] | None:
+        """Return when each person last edited a pull request's or an issue's text, after `since`.
 
         Apps are left out. Return None if the forge does not say who has edited it.
         """

@@ -109,8 +109,11 @@ class GitHub(Forge):
             return await super().may_be_edited(issue, since)
         return found["lastEditedAt"] is not None and not 0 < seconds(found, "lastEditedAt") < since
 
-    async def description_edits(self, number: int, since: float) -> dict[str, float] | None:
-        found = fields.obj(await self._edits_of("pullRequest", number, _EDITS), "userContentEdits")
+    async def description_edits(
+        self, number: int, since: float, *, of_issue: bool = False
+    ) -> dict[str, float] | None:
+        kind = "issue" if of_issue else "pullRequest"
+        found = fields.obj(await self._edits_of(kind, number, _EDITS), "userContentEdits")
         listed = fields.items(found, "nodes")
         edits = sorted(listed, key=lambda one: seconds(one, "editedAt"))
         new = [one for one in edits if seconds(one, "editedAt") > since]
