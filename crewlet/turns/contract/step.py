@@ -60,6 +60,18 @@ class Undo(Struct, frozen=True):
     blocks: bool = False
 
 
+class CallWaits(Exception):
+    """A step's function has returned `value`, but one of its calls still waits for a person.
+
+    The step is not stored. Otherwise the resumed turn would skip it, and never make the call.
+    """
+
+    def __init__(self, value: object, run_id: str) -> None:
+        super().__init__(f"a call waits for a person: answer {run_id}, and then retry the task")
+        self.value = value
+        self.run_id = run_id
+
+
 _RUNNING: Final = ContextVar[BegunStep | None]("step", default=None)
 
 HANDLER_TASK: Final = ContextVar[asyncio.Task[Any] | None]("handler_task", default=None)
@@ -86,6 +98,7 @@ class Steps:
         self._handle = handle
         self._tasks_by_event = tasks_by_event
         self._used: set[tuple[str, str]] = set()
+        self._requests: dict[tuple[str, str], str] = {}  # run ids, by `step_scope` and call
 
     async def begin(self, name: str, event: str, undo: Undo | None = None) -> BegunStep:
         """Begin the step `name`. Raises ValueError for a wrong call.
@@ -119,6 +132,18 @@ class Steps:
 
     def check_may_act(self) -> None:
         """Raise Waiting if a wait has begun to end the attempt. Any thread may call it."""
+
+    def note_request(self, call: str, run_id: str) -> None:
+        """Note the request to a person for which this call waits, or with '' that it has none."""
+        if run_id:
+            self._requests[step_scope(), call] = run_id
+        else:
+            self._requests.pop((step_scope(), call), None)
+
+    def request_in(self, step: BegunStep) -> str:
+        """Return the id of a request for which a call of this step waits, or ''."""
+        requests = self._requests.copy()  # a handler's thread may add one
+        return next((id for (scope, _), id in requests.items() if scope == step.key), "")
 
     def _claim_wait(self, request: WaitRequest) -> str:
         """Like `_claim`, for a wait."""
@@ -190,7 +215,11 @@ async def run_step(
     step = await steps.begin(name, event, undo)
     if step.stored is not None:
         return decoded(name, step.stored, shape)
-    return decoded(name, await StepCall(steps, step, function, shape).result(), shape)
+    try:
+        return decoded(name, await StepCall(steps, step, function, shape).result(), shape)
+    except CallWaits as waits:
+        steps.note_request(step.key, waits.run_id)  # a step around this one waits too
+        return waits.value
 
 
 class StepCall:
@@ -223,7 +252,8 @@ class StepCall:
         else:
             result = ending.result()
         if isinstance(result, _Failure):
-            self._steps.raised(self._step, result.error)
+            if not isinstance(result.error, CallWaits):
+                self._steps.raised(self._step, result.error)
             raise result.error
         return cast(bytes, result)
 
@@ -288,7 +318,11 @@ def run_step_blocking(
         raise
     finally:
         _RUNNING.reset(token)
-    return decoded(name, blocking(lambda: _store(steps, step, result, shape)), shape)
+    try:
+        return decoded(name, blocking(lambda: _store(steps, step, result, shape)), shape)
+    except CallWaits as waits:
+        steps.note_request(step.key, waits.run_id)  # a step around this one waits too
+        return waits.value
 
 
 async def _give_up(steps: Steps, step: BegunStep, error: BaseException) -> None:
@@ -338,6 +372,10 @@ def _check_call(name: str, function: object, shape: Any, undo: Undo | None) -> N
 
 
 async def _store(steps: Steps, step: BegunStep, result: object, shape: Any) -> bytes:
+    if run_id := steps.request_in(step):
+        waits = CallWaits(result, run_id)
+        await steps.abort(step, waits)
+        raise waits
     try:
         value = _encoded(step.name, result, shape)
     except StepFailed as failure:

@@ -22,9 +22,9 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.errors import CrewletError, StepFailed, TurnStopped
 from crewlet.events import Event
 from crewlet.events.ids import derived_id
-from crewlet.turns.contract.outcomes import Unusable, errors_in, reason_of
+from crewlet.turns.contract.outcomes import Unanswered, Unusable, errors_in, reason_of
 from crewlet.turns.contract.step import HANDLER_TASK, BegunStep, Steps, Undo, current_step, step_key
-from crewlet.turns.contract.turn import Defer, Misconfigured, Nak, Outcome, Unavailable
+from crewlet.turns.contract.turn import Defer, Misconfigured, Nak, Outcome, Suspend, Unavailable
 from crewlet.turns.contract.waits import ConsultRefused, OpenWait, Waiting, WaitRequest, wait_run_id
 from crewlet.turns.durable.journal import Journal, event_key
 from crewlet.turns.durable.passed import PassedErrors
@@ -228,7 +228,11 @@ class AttemptSteps(Steps):
         self._leave(step)
 
     def raised(self, step: BegunStep, error: BaseException) -> None:
-        if not step.is_undo:
+        if isinstance(error, Unanswered) and isinstance(error.outcome, Suspend):
+            # The step's agent waits for a person. That is no failure, so no fallback may begin.
+            self.note_request(step.key, error.outcome.run_id)
+            self._pausing.begin()
+        elif not step.is_undo:
             ended_at = self._racers.get(step.key)
             self._errors.received(self._rows[step.task], step.name, error, ended_at)
 
@@ -303,6 +307,9 @@ class AttemptSteps(Steps):
     async def _outcome(self, error: BaseException | None) -> Outcome | None:
         if self.journal.failure is not None:
             return None
+        if self._pausing.is_suspending and self._requests:
+            # The answer resumes the task in any case. A run for its waits would resume it again.
+            return Suspend(next(iter(self._requests.values())))
         if self._pausing.is_suspending and self._open:
             (event,) = self._events
             (steps,) = self._rows.values()

@@ -13,7 +13,7 @@ HAS_WAITS = hasattr(Turn, "wait")
 """False when the explorer proves itself on a release without them."""
 
 KINDS = {"step": 9, "loop": 1, "try": 3, "together": 3, "run": 2}
-KINDS |= {"wait": 4, "sleep": 2, "consult": 2, "race": 3} if HAS_WAITS else {}
+KINDS |= {"wait": 4, "sleep": 2, "consult": 2, "race": 3, "approval": 1} if HAS_WAITS else {}
 CALLS = {"effect": 6, "charge": 3, "ask": 2, "agent": 2}
 
 
@@ -51,7 +51,8 @@ class Programs:
         kind = self._one_of(self._kinds)
         is_nested = kind in ("loop", "try", "together")
         # A handler returns `Suspend` only at its top level, and the oracle knows races only there.
-        if (is_nested and (depth > 1 or self._left < 1)) or (kind in ("run", "race") and depth):
+        is_top_only = kind in ("run", "approval", "race")
+        if (is_nested and (depth > 1 or self._left < 1)) or (is_top_only and depth):
             kind = "step"
         self._left -= 1
         name = f"{kind}{next(self._names)}"
@@ -75,6 +76,8 @@ class Programs:
                 return p.Race(racers, then, pick((False, True)), pick((0, 0, 1)))
             case "run":
                 return p.Run(name)
+            case "approval":
+                return p.Approval(name, pick((0, 20, 3 * DAY_S)))
             case "wait":
                 branches = () if depth > 1 else (self._block(2, 0), self._block(2, 0))
                 return p.Wait(name, pick((None, None, 0.5, 20, 3 * DAY_S)), *branches)

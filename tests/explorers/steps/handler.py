@@ -3,11 +3,16 @@
 import asyncio
 import json
 from collections.abc import Callable, Mapping
+from contextlib import asynccontextmanager
 from functools import partial
+
+from msgspec.structs import replace
 
 from crewlet import Nak, Suspend
 from crewlet.adapters.adapter import Adapter
 from crewlet.agents.models.reply import Call
+from crewlet.errors import SeatBlocked
+from crewlet.turn import Parked
 from crewlet.turns.contract.tool import Tool, ToolResult
 from tests.explorers.steps import program as p
 from tests.explorers.steps.world import World
@@ -23,6 +28,7 @@ CHARGE = Tool(
     idempotent=True,
     key_argument="key",
 )
+RELEASE = replace(CHARGE, name="release", approve=True)
 
 
 class Process:
@@ -32,6 +38,7 @@ class Process:
         self.worlds = worlds
         self.is_dead = False
         self.must_fail = False
+        self.blocked_until = 0.0
         self._point = point
 
     def point(self) -> None:
@@ -47,6 +54,15 @@ class Process:
     async def travel(self) -> None:
         await asyncio.sleep(CALL_S)
         self.point()
+
+    @asynccontextmanager
+    async def admit(self, turn):
+        """The node's hook that refuses a turn, as that of a spent budget does."""
+        if turn.seat.handle == "dev" and asyncio.get_running_loop().time() < self.blocked_until:
+            refusal = SeatBlocked("the budget is spent")
+            refusal.retry_after_s = 5
+            raise refusal
+        yield
 
     async def turn(self, turn):
         self.point()
@@ -72,7 +88,7 @@ class Process:
         return f"answer to {call}"
 
     async def tools(self, turn):
-        return (CHARGE,)
+        return (CHARGE, RELEASE)
 
     async def call(self, turn, name, arguments):
         await self.travel()
@@ -132,6 +148,11 @@ class Attempt:
             if self._process.must_fail:
                 self._process.must_fail = False
                 raise ConnectionError("the handler's own code has failed")
+            if isinstance(one, p.Approval):
+                if isinstance(result := await self._release(one), Parked):
+                    return Suspend(result.run_id)
+                lines.append(f"{one.name}: released")
+                continue
             if not isinstance(one, p.Run):
                 lines += await self._statement(one, "")
                 continue
@@ -145,6 +166,13 @@ class Attempt:
         if not any(isinstance(one, p.Run) for one in self._world.program):
             lines.append(self._turn.text)
         return json.dumps(lines)
+
+    async def _release(self, one: p.Approval) -> object:
+        arguments = {"task": self._world.id, "amount": one.name}
+        step = self._turn.step(one.name, lambda _: self._turn.call_tool(RELEASE.name, arguments))
+        if not one.sleep_s:
+            return await step
+        return (await asyncio.gather(step, self._turn.sleep(f"by {one.name}", one.sleep_s)))[0]
 
     def _result_of(self, run_id: str, key: str) -> str:
         for event in self._turn.events:

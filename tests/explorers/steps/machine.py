@@ -23,11 +23,14 @@ ACTS = {
     "signal": 8,
     "cancel": 3,
     "retry": 1,
+    "block": 1,
+    "approve": 2,
 }
 
 SECONDS = {
     "hand_off": (0, 0, 0.1, 10),
     "outage": (0.5, 5, 45),
+    "block": (3, 60),
     "pass_time": (0.3, 2, 2, 8, 8, 8, 25, 25, 70, 800),
     "switch_off": (900, DAY_S / 2),
 }
@@ -50,7 +53,7 @@ class Machine(Explorer):
         conversation = "" if has_run else random.choice(("", "ada"))
         self.story = Story(program, random.choice((1, 1, 2)), conversation)
         self._waits = [
-            name for name, one in self.story.names.items() if isinstance(one, p.Run | p.Wait)
+            name for name, one in self.story.names.items() if type(one) in (p.Run, p.Wait)
         ]
         self._acts = {what: weight for what, weight in ACTS.items() if random.random() < 0.7}
         self._acts["pass_time"] = ACTS["pass_time"]

@@ -160,6 +160,10 @@ class PlainRuns:
             case _:
                 if isinstance(one, p.Step):
                     yield from self._step(one, one.name + suffix, path, may_be_cut)
+                elif isinstance(one, p.Approval):
+                    effects = (*path.effects, f"charge {one.name}")
+                    lines = (*path.lines, f"{one.name}: released")
+                    yield replace(path, effects=effects, lines=lines, steps=path.steps + 1)
                 else:
                     yield from self._wait(one, suffix, path, may_be_cut)
                 if self._world.cancel_sent:

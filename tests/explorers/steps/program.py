@@ -88,6 +88,12 @@ class Run(Node):
     name: str
 
 
+class Approval(Run):
+    """A step whose tool call needs a person's yes. With `sleep_s`, a sleep runs beside it."""
+
+    sleep_s: float = 0
+
+
 class Wait(Node):
     """Goes on with `then` if the signal is "yes", and else with `otherwise`."""
 

@@ -15,9 +15,12 @@ from actors.system.virtual import VirtualLoop
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.errors import CrewletError, NodeRefused
+from crewlet.features.approvals.answers import decide
 from crewlet.framework.feature import Parts
 from crewlet.testing.offline import node_of
 from crewlet.testing.simulated.quiet import quiet
+from crewlet.turns.hooks import TurnHooks
+from crewlet.turns.runs.request import Verdict
 from tests.explorers.steps import program as p
 from tests.explorers.steps.draws import DAY_S
 from tests.explorers.steps.handler import Process
@@ -27,6 +30,7 @@ from tests.explorers.steps.world import Sent, World
 COMPANY = """
 name: Shop
 retry: {first_s: 0.5, most_s: 1}
+approvals: {expire_s: 2000000}
 roles:
   - {name: dev, max_concurrent: 2}
   - {name: ops, max_concurrent: 8}
@@ -69,7 +73,7 @@ class Member:
                 self._slow_down(getattr(self.client, part), name)
         self._slow_down(self.client, "publish")
         clock = LoopClock(story.loop)
-        parts = Parts(tools=(self.process,))
+        parts = Parts(tools=(self.process,), hooks=TurnHooks(enter=(self.process.admit,)))
         self.node = node_of(parse_company(COMPANY), None, self.client, clock, parts)
         self.node._turn = self.process.turn
 
@@ -166,7 +170,7 @@ class Story:
         if act.what == "crash" and not reached.done():
             self._kill(self._owner)
         world = list(self.worlds.values())[act.task % len(self.worlds)]
-        if act.what in ("signal", "cancel", "retry"):
+        if act.what in ("signal", "cancel", "retry", "approve"):
             # The next act may come during this call, and may kill its node.
             self._calls.append(self.loop.create_task(self._call(act, world)))
             await asyncio.sleep(0)
@@ -215,6 +219,11 @@ class Story:
         """Let the handler raise between two statements, as a bug or a lost database does."""
         self._owner.process.must_fail = True
 
+    async def block(self, act: Act) -> None:
+        """The nodes that run now begin no turn of `dev` for `seconds`."""
+        for member in self._members:
+            member.process.blocked_until = self.loop.time() + act.seconds
+
     async def pass_time(self, act: Act) -> None:
         await asyncio.sleep(act.seconds)
 
@@ -258,6 +267,13 @@ class Story:
             world.cancel_confirmed = True
             world.ended_by_cancel |= status.outcome == "stopped"
 
+    async def approve(self, node, world: World, act: Act) -> None:
+        """A person says yes to each request of the task."""
+        for run in await node.runs.all("dev"):
+            if run.request and not run.over and f'"{world.id}"' in run.request.arguments:
+                yes = Verdict(answer="yes", at=LoopClock(self.loop).now(), by="ada")
+                await decide(node.runs, run, yes)
+
     async def retry(self, node, world: World, act: Act) -> None:
         await node.retry("dev", world.id)
 
@@ -283,13 +299,17 @@ class Story:
             member.process.must_fail = False
         await self._settle()
         for world, (name, one) in itertools.product(self.worlds.values(), self.names.items()):
-            lasts = isinstance(one, p.Run) or (isinstance(one, p.Wait) and one.timeout_s is None)
+            lasts = type(one) is p.Run or (isinstance(one, p.Wait) and one.timeout_s is None)
             if lasts and not any(sent.counts for sent in world.sent[name]):
                 await self._call(Act("signal", name=name, value="at last"), world)
                 await asyncio.sleep(0.1)
         results: dict[str, Result | None] = {}
         for _ in range(len(self.names) + 2):
             await self._settle()
+            for one, world in itertools.product(self.names.values(), self.worlds.values()):
+                if isinstance(one, p.Approval):
+                    await self._call(Act("approve"), world)
+                    await self._settle()
             for id in self.worlds:
                 results[id] = results.get(id) or await self._result_of(id)
             if all(results.values()):
@@ -307,9 +327,8 @@ class Story:
         return wrong
 
     def _longest_wait_s(self) -> float:
-        times = [
-            getattr(one, "seconds", getattr(one, "timeout_s", 0)) for one in self.names.values()
-        ]
+        fields = itertools.product(self.names.values(), ("seconds", "timeout_s", "sleep_s"))
+        times = [getattr(one, field, 0) for one, field in fields]
         return max([600, *filter(None, times)]) if any(t and t > DAY_S for t in times) else 600
 
     async def _result_of(self, id: str) -> Result | None:

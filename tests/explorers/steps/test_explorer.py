@@ -10,6 +10,7 @@ from tests.explorers.steps.oracle import Result, judge
 from tests.explorers.steps.program import (
     ALWAYS,
     Agent,
+    Approval,
     Ask,
     Charge,
     Consult,
@@ -81,6 +82,7 @@ FOUND = {
         (Try((BOOKING_IS_CUT,), "Declined"), Wait("wait1")),
         [Act("pass_time", seconds=5), Act("cancel")],
     ),
+    "a step's call needs approval": ((Approval("approval1"), Step("a")), []),
     "a step and its fallback": ((CARD_OR_INVOICE, Step("mail", (Effect(fails=1),))), []),
 }
 
