@@ -55,6 +55,11 @@ class Replay(AttemptSteps):
         self._found = found
         self._not_found: set[str] | None = None  # the keys of the steps whose undo is lacking
 
+    @property
+    def lacks_undos(self) -> bool:
+        """Whether the handler has not come to each `undo=` that is needed."""
+        return self._not_found is None or bool(self._not_found)
+
     async def begin(self, name: str, event: str, undo: Undo | None = None) -> BegunStep:
         with self._pausing.busy():
             steps = await self.journal.of(self._task_of(name, event))

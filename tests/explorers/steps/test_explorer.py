@@ -111,6 +111,12 @@ def test_a_cancelled_task_ends_if_its_stop_has_made_a_group_cancel_a_step():
     check(program, 1, "ada", [Act("hand_off"), Act("cancel", at=10)])
 
 
+@pytest.mark.certifies(4545)
+def test_an_undo_waits_while_the_node_refuses_the_seats_turns():
+    acts = [Act("pass_time", seconds=2), Act("block", seconds=60), Act("cancel")]
+    assert check((Step("a", undo=True), Wait("wait1")), acts=acts)["undos"] == 1
+
+
 @pytest.mark.certifies(4384)
 @pytest.mark.parametrize(("fails", "end", "undos"), [(1, "cancelled", 3), (ALWAYS, "failed", 2)])
 def test_a_cancel_after_the_handler_has_gone_past_the_error_of_a_repeat(fails, end, undos):
