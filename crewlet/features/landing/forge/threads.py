@@ -13,7 +13,12 @@ from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.storage.texts import keys_on, text_key
-from crewlet.features.landing.forge.forges import Forges, address_for, reason_of
+from crewlet.features.landing.forge.forges import (
+    Forges,
+    address_for,
+    reason_of,
+    seats_by_repository,
+)
 from crewlet.features.landing.forge.issues import may_be_cut
 from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.outbound.failure import PostFailed
@@ -32,10 +37,7 @@ class LinkedThreads(ForgeThreads, Requesters):
         self._loaded: dict[str, ForgeLink] | None = None
 
     async def complete(self, item_id: str, acts: Sequence[Act]) -> tuple[list[Act], str]:
-        if self._loaded is None:
-            link = await self._links.of_item(item_id)
-        else:
-            link = self._loaded.get(item_id) or ForgeLink()
+        link = await self._link_of(item_id)
         acts = [_as_written(one, link) for one in acts]
         if link.login and any(may_be_cut(one.text) for one in acts):
             stored_keys = await keys_on(self._host.store, item_id)
@@ -44,6 +46,16 @@ class LinkedThreads(ForgeThreads, Requesters):
                 for one in acts
             ]
         return [*acts, *link.uncopied], link.login
+
+    async def is_out_of_reach(self, item_id: str) -> bool:
+        link = await self._link_of(item_id)
+        has_thread = bool(link.issue or link.pull)
+        return has_thread and link.repository not in seats_by_repository(self._host.company())
+
+    async def _link_of(self, item_id: str) -> ForgeLink:
+        if self._loaded is None:
+            return await self._links.of_item(item_id)
+        return self._loaded.get(item_id) or ForgeLink()
 
     async def read_again(self, landing: Landing) -> str:
         from crewlet.features.landing.forge.intake.lineage import read_again

@@ -12,7 +12,8 @@ from crewlet.agents.models.scripted import Step
 from crewlet.events.bodies.tasks import Giver
 from crewlet.features.landing.checks.consent.outdated import show_objections_or_refuse
 from crewlet.features.landing.checks.consent.service import ConsentService
-from crewlet.features.landing.checks.lineage.reader import read_consent
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
+from crewlet.features.landing.checks.lineage.reader import consent_from, read_consent
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import Wake
@@ -20,10 +21,12 @@ from crewlet.features.landing.checks.machine.rules import step
 from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.landing.checks.storage import acts as stored
 from crewlet.features.landing.checks.storage.acts import ORIGINS, Origin, key_of
+from crewlet.features.landing.forge import threads
+from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.work.tracker.arguments import ListEdit
 from crewlet.framework.merge_states import MergeStates
 from crewlet.turns.runs.request import Verdict
-from tests.features.landing.checks.exploration import finding
+from tests.features.landing.checks.exploration import decided, finding
 from tests.features.landing.checks.test_controller import SHOP, controller_of, offer, state
 from tests.features.supervision.board.team import in_team
 from tests.features.work.wakes.scene import ADA, seat
@@ -522,3 +525,27 @@ def test_a_message_that_has_expired_is_shown_without_its_text():
         await says_yes(board, review)
 
     on_board(test, "ask")
+
+
+@pytest.mark.certifies(4426)
+@pytest.mark.parametrize(("repository", "then"), [("app", "approved"), ("removed", "waiting")])
+def test_auto_asks_if_no_seat_has_the_repository_of_the_goals_issue(monkeypatch, repository, then):
+    async def test(board):
+        landing = await offer(board.team)
+        await board.set(GOAL, await board.turn(), parent=await board.new(assignee="lead"))
+        forges = Forges(board.host)
+        goal = (await ReadCache(board.host, exact=True).ancestry(PART))[0]
+        await forges.links.change(goal.id, lambda one: replace(one, repository=repository, issue=1))
+        reads = ReadCache(board.host, exact=True, forge=threads.LinkedThreads(forges))
+        consent = await consent_from(reads, landing)
+        passed = inputs.Passed(finding("passed", "1"), "auto", in_turn=True, consent=consent)
+        claimed = replace(landing, state="pushed", why_auto_asks="", claimed_commit=landing.head)
+        landing = step(claimed, passed)
+        assert landing.state == then
+        if then == "waiting":
+            assert "cannot read the issue or pull request of ENG-2" in landing.check.obstacle
+            landing = step(step(landing, decided(landing, "yes")), passed)
+            assert landing.state == "approved"
+
+    monkeypatch.setattr(threads, "seats_by_repository", lambda _: {"app": ["dev"]})
+    on_board(test)

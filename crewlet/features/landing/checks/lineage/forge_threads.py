@@ -22,6 +22,10 @@ class ForgeThreads(ABC):
         """
 
     @abstractmethod
+    async def is_out_of_reach(self, item_id: str) -> bool:
+        """Whether the item has an issue or a pull request in a repository that no seat has now."""
+
+    @abstractmethod
     async def read_again(self, landing: Landing) -> str:
         """Fetch what the forges have about the work's lineage. Return why that failed, or ''."""
 

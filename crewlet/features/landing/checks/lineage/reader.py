@@ -221,6 +221,10 @@ class LineageReader:
         item, where = ancestor.item, ancestor.where
         if item.is_cut:
             self._note_unreadable(f"all changes of {item.key}")
+        if self._reads.forge is not None and await self._reads.forge.is_out_of_reach(item.id):
+            self._note_unreadable(
+                f"the issue or pull request of {item.key}, whose repository no seat has any more"
+            )
         is_own = any(one.id == item.id for one in self._landing.items)
         posts, _ = await posts_on(self._reads, self._landing, ancestor, is_own=is_own)
         acts = [
