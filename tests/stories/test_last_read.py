@@ -136,6 +136,24 @@ def test_stop_on_the_goals_issue_is_read_before_a_part_merges(forge, goal):
         assert is_asked(team, key, pull)
 
 
+@pytest.mark.certifies(4427)
+def test_a_post_that_was_read_for_a_merge_reaches_its_item_after_a_reopening(forge):
+    with working(forge, merge="ask", lead=True) as team:
+        issue, key, pull, head = with_part(team)
+        team.write("work.set", key="ENG-1", state="done")
+        forge.status(head, "success")
+        team.wait(lambda: team.waiting(key))
+        next_second(team)
+        forge.comment("ada", issue, "Use minutes")
+        team.say(key, "yes")
+        team.wait(lambda: forge.pull(pull)["merged"] or team.waiting(key))
+        assert is_asked(team, key, pull)
+        team.write("work.set", key="ENG-1", state="todo", assignee="ada")
+        next_second(team)
+        commented(team, "ENG-1", issue, "See above")
+        assert "Use minutes" in team.comments("ENG-1")
+
+
 @pytest.mark.certifies(3554)
 @pytest.mark.parametrize("issue_is", ["quiet", "stopped", "unreadable"])
 def test_a_push_to_the_base_reads_the_goals_issue_too(forge, issue_is):

@@ -306,20 +306,10 @@ class IssueFiler:
 
         `since` is a little earlier than that opening, so a post just after `since` may be in it.
         """
-        if post.at > since + 2 * AT_ONCE_S or await self._follows_last_close(post, since):
+        if post.at > since + 2 * AT_ONCE_S:
             return False
         known = await self._links.digests(self._address, number_of(post)) or {}
         return digests_of([post]).items() <= known.items()
-
-    async def _follows_last_close(self, post: Delivery, since: float) -> bool:
-        """Whether the post's thread was last closed after `since`, and before the post.
-
-        Such a post has a digest because it may be an objection, although no opening has quoted it.
-        """
-        history = await self._context.history(number_of(post))
-        closes = [one for one in history if one.payload["action"] == "closed" and one.at >= since]
-        earlier = takewhile(lambda one: one.id != post.id, history)
-        return bool(closes) and any(one.id == closes[-1].id for one in earlier)
 
     async def _change(self, event: Delivery, item: Detail, **changes: Any) -> None:
         """Update the item in the name of the person who caused the event."""

@@ -46,6 +46,9 @@ from crewlet.storage.statelog.domain import Rejected
 
 _EVENTS: Final = (*HAND_OVERS, *ENDINGS)
 
+_NOTED: Final = "noted-"
+"""Marks the digest of a post that a closed item has got no copy of. It gets one if it reopens."""
+
 log = structlog.get_logger(__name__)
 
 
@@ -101,12 +104,15 @@ class Intake:
         if (item := await context.item_of(thread.number)) is None or _is_open(item):
             return
         known = await self._links.digests(self._address, thread.number) or {}
-        for one in posts.unread(
-            await context.posts_in(thread.history), known, context.ages.on_forge
-        ):
-            if await context.people.access_of(sender_of(one.post)) in ("writer", *MAY_ONLY_OBJECT):
+        noted = {id.removeprefix(_NOTED): one for id, one in known.items() if id.startswith(_NOTED)}
+        all_posts = await context.posts_in(thread.history)
+        for one in posts.unread(all_posts, posts.merged(known, noted), context.ages.on_forge):
+            access = await context.people.access_of(sender_of(one.post))
+            if access == "writer" or access in MAY_ONLY_OBJECT:
                 await (await context.copier_for(one.post, item)).record_without_copy()
-                await self._links.add_digests(self._address, thread.number, one.digests)
+                prefix = _NOTED if access == "writer" else ""
+                digests = {prefix + id: digest for id, digest in one.digests.items()}
+                await self._links.add_digests(self._address, thread.number, digests)
 
     async def _is_pull(self, number: int) -> bool:
         """Whether the number is an open item's pull request.
