@@ -343,7 +343,8 @@ def test_auto_merges_over_no_words_of_a_person_who_may_be_a_writer():
         post = Act(effect="words", by="carol", at=board.host.clock.now(), thread=PULL.number)
         for effect, has_doubt in [("courtesy", False), ("words", True)]:
             forge = SimpleNamespace(
-                complete=AsyncMock(return_value=([replace(post, effect=effect)], ""))
+                complete=AsyncMock(return_value=([replace(post, effect=effect)], "")),
+                is_out_of_reach=AsyncMock(return_value=False),
             )
             consent = await consent_from(ReadCache(board.host, exact=True, forge=forge), landing)
             assert ("carol has commented" in consent.why_needs_person) == has_doubt
