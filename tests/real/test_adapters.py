@@ -388,7 +388,7 @@ def test_structured_output_is_json_also_outside_a_node():
 
 def test_the_examples_of_the_guide(monkeypatch):
     page = section("guide/handlers.md", "Your framework as a seat")
-    blocks = [part.partition("```")[0] for part in page.split("```python\n")[1:]]
+    *blocks, desk = [part.partition("```")[0] for part in page.split("```python\n")[1:]]
     assert len(blocks) == 3
     with Vendor("Hello.").serving() as vendor:
         monkeypatch.setenv("OPENAI_BASE_URL", f"{vendor.url}/v1")
@@ -396,3 +396,6 @@ def test_the_examples_of_the_guide(monkeypatch):
         for block in blocks:
             exec(block, names := {})
             assert asyncio.run(names["handler"](testing.turn("hi"))).answer == "Hello."
+        exec(blocks[0], names := {})
+        exec(desk, names := {"triage": names["handler"], "writer": names["handler"]})
+        assert asyncio.run(names["desk"](testing.turn("hi"))) == "Hello."
