@@ -10,6 +10,7 @@ import math
 import os
 import secrets
 import signal
+import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -73,7 +74,13 @@ SPACE_WAIT_S: Final = 300.0
 
 async def _in_thread(job: Callable[[], None]) -> None:
     """Not in the loop's pool: handlers that wait for this server may have taken all its threads."""
-    await run_in_thread(lambda _: job(), None, "broker-files")
+
+    def run(_: None) -> threading.Thread:
+        job()
+        return threading.current_thread()
+
+    thread = await run_in_thread(run, None, "broker-files")
+    thread.join()  # it is only ending, and a node that has stopped leaves no thread
 
 
 class EmbeddedServer:
