@@ -32,6 +32,11 @@ BALANCED_S: Final = 90.0
 BACKLOG_SIZE: Final = 250
 """More than a consumer may hold of one conversation."""
 
+LATE_MESSAGES: Final = 150
+LATE_GAP_S: Final = 0.02
+"""Messages join the conversation while its backlog is worked off. One could overtake the backlog
+only in the moment in which the conversation is not skipped, so they come at short intervals."""
+
 
 class HandoffDrills:
     """Runs the drills, each against the node that has the most seats.
@@ -180,6 +185,9 @@ class HandoffDrills:
         else:
             await self._request_move(seat, self._others(host)[0])
         await self._chat(seat, fleet.timing.ttl_s + 2 * MAX_DELAY_S)
+        for _ in range(LATE_MESSAGES):
+            self.workload.storm(seat, 1)
+            await asyncio.sleep(LATE_GAP_S)
         await self._until(lambda: not fleet.site.left(seat), BALANCED_S)
 
     async def _chat(self, seat: str, within_s: float) -> None:

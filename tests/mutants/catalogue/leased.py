@@ -7,7 +7,8 @@ from actors.consumer.leased_mailbox import LeasedMailbox
 from actors.consumer.leased_mailboxes import LeasedMailboxes
 from actors.consumer.leased_reader import LeasedReader
 from actors.consumer.leased_remover import Remover
-from actors.machines import mailbox_order
+from actors.machines import mailbox_order, next_turn
+from actors.machines.backlogs import Backlogs
 from actors.machines.mailbox_order import Attempts, MailboxOrder, OwnerRecord, Removal
 from crewlet.broker.memory.seat_log import MemorySeatLog
 from tests.mutants.catalogue.cases import memory, seeds
@@ -167,3 +168,31 @@ def attempts_have_no_fence(patch: Patches) -> None:
         log._server.mailbox(mailbox).attempts = OwnerRecord.of(record)
 
     patch.set(MemorySeatLog, "send_attempts", unfenced)
+
+
+@TIER.fault(seeds("S34", "backlog", 4, first=4), lines=(3981,))
+def a_new_message_overtakes_its_backlog(patch: Patches) -> None:
+    """Once a conversation is no longer skipped, its new messages go before those of its backlog."""
+    add = Backlogs.add
+
+    def only_while_skipped(backlogs: Backlogs, name: str, previous: int, position: int) -> bool:
+        return name in backlogs.skipped and add(backlogs, name, previous, position)
+
+    patch.set(Backlogs, "add", only_while_skipped)
+
+
+@TIER.fault(seeds("S35", "backlog", 2, first=2), lines=(3981,))
+def a_mailbox_ignores_what_is_skipped(patch: Patches) -> None:
+    """The consumer makes room for other conversations, and gets the whole backlog instead."""
+    patch.set(LeasedMailbox, "skip", lambda box, conversations, decode: None)
+
+
+@TIER.fault(seeds("L13", "backlog", 2, first=2), lines=(3980,))
+def a_backlog_is_never_skipped(patch: Patches) -> None:
+    """One conversation's messages fill all that is fetched ahead, and a free slot stays idle."""
+    window = next_turn.window
+
+    def without_skipping(waiting: Any, options: Any, *, can_skip_conversations: bool) -> Any:
+        return window(waiting, options, can_skip_conversations=False)
+
+    patch.set(next_turn, "window", without_skipping)

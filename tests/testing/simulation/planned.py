@@ -215,9 +215,12 @@ def planned(name: str, seed: int, faults_s: float) -> Plan:
 
 
 def played(name: str, seed: int, faults_s: float) -> Outcome:
-    """`default` is a seed as `crewlet simulate` plays it, with all its drills."""
-    if name == "default":
-        return play(Task(seed, "swarm", faults_s))
+    """`default` is a seed as `crewlet simulate` plays it, with all its drills.
+
+    `backlog` is one of `--profile concurrent`, whose drills also build a backlog.
+    """
+    if name in ("default", "backlog"):
+        return play(Task(seed, "swarm" if name == "default" else "concurrent", faults_s))
     this = planned(name, seed, faults_s)
     with quiet():
         return run(this, MemoryEnvironment, rules=rules_of(this), faults_s=faults_s)
