@@ -18,6 +18,9 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final
 
+_REDIRECTED: Final = ("cancel", "uncancel", "cancelling", "done")
+"""The methods of its task that a time limit or a `TaskGroup` calls."""
+
 
 class Detachable[T]:
     """`scope` is `value` while the coroutine runs, and in the tasks and timers that it starts.
@@ -40,16 +43,18 @@ class Detachable[T]:
         """Until `heir` ends, what the coroutine does to cancel `caller` cancels `heir` instead."""
         if caller not in _HEIRS:
             _HEIRS[caller] = {}
-            # asyncio has no hook for this, but it calls both methods by name.
-            setattr(caller, "cancel", partial(Detachable._cancel, caller))  # noqa: B010
-            setattr(caller, "uncancel", partial(Detachable._uncancel, caller))  # noqa: B010
+            # asyncio has no hook for this, but it calls these methods by name.
+            for name in _REDIRECTED:
+                setattr(caller, name, partial(getattr(Detachable, f"_{name}"), caller))
         _HEIRS[caller][self] = heir
         heir.add_done_callback(lambda _: self._release(caller))
 
     def _release(self, caller: asyncio.Task[Any]) -> None:
         del _HEIRS[caller][self]
         if not _HEIRS[caller]:
-            del _HEIRS[caller], caller.cancel, caller.uncancel
+            del _HEIRS[caller]
+            for name in _REDIRECTED:
+                delattr(caller, name)
 
     @staticmethod
     def _cancel(caller: asyncio.Task[Any], msg: object = None) -> bool:
@@ -65,6 +70,22 @@ class Detachable[T]:
             if call._scope.get() is call._value:
                 return heir.uncancel()
         return type(caller).uncancel(caller)
+
+    @staticmethod
+    def _cancelling(caller: asyncio.Task[Any]) -> int:
+        """A `TaskGroup` that fails cancels its task again if this is above 0."""
+        for call, heir in _HEIRS.get(caller, {}).items():
+            if call._scope.get() is call._value:
+                return heir.cancelling()
+        return type(caller).cancelling(caller)
+
+    @staticmethod
+    def _done(caller: asyncio.Task[Any]) -> bool:
+        """A `TaskGroup` asks this in a failed child's callback. If true, it cancels nothing."""
+        for call, heir in _HEIRS.get(caller, {}).items():
+            if call._scope.get() is call._value and asyncio.current_task() is None:
+                return heir.done()
+        return type(caller).done(caller)
 
     def __await__(self) -> Generator[Any, None, object]:
         self._is_resumed = self.is_detached

@@ -38,7 +38,7 @@ from crewlet.turns.contract.turn import Nak
 from crewlet.turns.durable.errors import StoredError, rebuilt, stored_error
 from crewlet.turns.durable.journal import Journal, StepDamaged
 from crewlet.turns.durable.rows import TaskSteps
-from crewlet.turns.durable.subtasks import YIELDS_TO_FIRST_STEP, Subtask, ancestors
+from crewlet.turns.durable.subtasks import YIELDS_TO_FIRST_STEP, Subtask, ancestors, is_cancelling
 
 YIELDS_TO_CANCEL: Final = 6
 """After so many `sleep(0)`, a cancelled step has ended, unless its function cleans up."""
@@ -157,7 +157,7 @@ class PassedErrors:
             return
         if _causes(error).isdisjoint(id(one.error) for one in self._received):
             self._cancelled_by_other_error |= {
-                one for one in self._subtasks if one.cancelling()
+                one for one in self._subtasks if is_cancelling(one)
             } - above
 
     def finished(self, key: str) -> None:
@@ -180,7 +180,7 @@ class PassedErrors:
     async def _let_cancellations_arrive(self, subtask: Subtask | None) -> None:
         """After `loser.cancel()`, the winner's step may begin before the loser has noticed."""
         for _ in range(YIELDS_TO_CANCEL):
-            if not any(one.cancelling() for one in self._subtasks if one is not subtask):
+            if not any(is_cancelling(one) for one in self._subtasks if one is not subtask):
                 return
             await asyncio.sleep(0)
 
@@ -201,7 +201,7 @@ class PassedErrors:
         if one.is_cancellation:
             # A group may have cancelled the step for an error that is then never stored.
             unwinding = (subtask, root, one.subtask if is_sibling else None)
-            return not any(task and task.cancelling() for task in unwinding)
+            return not any(task and is_cancelling(task) for task in unwinding)
         return not (
             is_sibling and one.subtask is not None and _has_ended_with(one.subtask, one.error)
         )

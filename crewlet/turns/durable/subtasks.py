@@ -18,6 +18,11 @@ _COROUTINES_THAT_AWAIT_TASKS: Final = frozenset({"TaskGroup._aexit", "_wait"})
 """asyncio's own coroutines behind the end of a `TaskGroup` and behind `asyncio.wait`."""
 
 
+def is_cancelling(subtask: Subtask) -> bool:
+    """Inside a detached step, `subtask.cancelling()` may answer for that step; see `Detachable`."""
+    return type(subtask).cancelling(subtask) > 0
+
+
 def ancestors(subtask: Subtask) -> set[Subtask]:
     """Return the tasks that await this one, directly or through others."""
     found: set[Subtask] = set()

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 from collections import defaultdict
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from contextvars import ContextVar, copy_context
 
 import anyio
@@ -218,3 +218,34 @@ def test_a_step_may_await_a_function_of_its_own_that_is_named_to_thread():
         return await run_step(OneStep(), "pay", lambda key: to_thread(lambda: "paid"), None, "")
 
     assert asyncio.run(handler()) == "paid"
+
+
+@pytest.mark.certifies(4372)
+def test_a_step_in_a_thread_goes_on_after_it_has_caught_the_error_of_its_task_group():
+    released, fails = threading.Event(), asyncio.Event()
+
+    async def beat():
+        await fails.wait()
+        raise OSError
+
+    async def pay(key):
+        with suppress(OSError):
+            async with asyncio.TaskGroup() as group:
+                group.create_task(beat())
+                await asyncio.to_thread(released.wait, 30)
+                pytest.fail("the group did not cancel its block")
+        return await asyncio.sleep(0, "paid")
+
+    async def handler():
+        steps = OneStep()
+        caller = asyncio.create_task(run_step(steps, "pay", pay, None, ""))
+        try:
+            await asyncio.sleep(0)
+            caller.cancel()
+            await asyncio.wait([caller])
+            fails.set()
+            assert await steps.end == b'"paid"'
+        finally:
+            released.set()
+
+    asyncio.run(handler())
