@@ -117,6 +117,8 @@ class Races:
 
     async def take_turn(self, key: str, ended_at: datetime) -> None:
         """Return once each racer that has ended earlier has its value."""
+        if ended_at != NOT_ENDED:  # it may be from a clock that is ahead of this node's
+            self._last_end = max(self._last_end, ended_at)
         with self._errors.not_reading():
             await self._enqueue(key, ended_at)
 

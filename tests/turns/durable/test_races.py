@@ -2,9 +2,12 @@
 
 import asyncio
 import gc
+from datetime import timedelta
 
 import pytest
 
+from actors.system import LoopClock
+from crewlet import Nak
 from tests.turns.durable.shop import play
 
 pytestmark = pytest.mark.certifies(4385)
@@ -221,5 +224,28 @@ def test_a_wait_that_the_handler_has_left_behind_is_no_error_in_the_log():
         await shop.far.request("dev", "x", id="a")
         gc.collect()
         assert [report["message"] for report in reports] == []
+
+    play(handler, test)
+
+
+def test_a_loser_that_ends_on_a_clock_which_is_behind_stays_the_loser(monkeypatch):
+    now = LoopClock.now
+
+    async def handler(shop, turn):
+        async def slow(key):
+            await asyncio.sleep(1)
+            assert turn.attempt > 1
+
+        if turn.attempt == 2:
+            monkeypatch.setattr(LoopClock, "now", lambda clock: now(clock) - timedelta(minutes=5))
+        loser = asyncio.create_task(turn.step("slow", slow))
+        first = await first_of(slow=loser, fast=turn.step("fast", lambda key: None))
+        await turn.step(f"do {first}", shop.effect(first))
+        await asyncio.gather(loser, return_exceptions=True)
+        return first if turn.attempt == 3 else Nak("again")
+
+    async def test(shop):
+        assert await shop.far.request("dev", "x", id="a") == "fast"
+        assert shop.calls == {"fast": 1}
 
     play(handler, test)
