@@ -7,6 +7,7 @@ import pytest
 
 from crewlet import Nak, Suspend
 from crewlet.errors import TaskFailed
+from crewlet.turns.durable.rows import STEPS
 from tests.node.tasks.fleet import BROKERS
 from tests.turns.durable.shop import play
 
@@ -259,3 +260,29 @@ def test_an_interrupted_step_whose_repeat_raises_is_not_taken_for_undone(cancel,
         assert len(set(shop.keys["pay"])) == 1
 
     play(paying(outages), test)
+
+
+@pytest.mark.certifies(3616)
+def test_an_undo_whose_second_stored_event_is_damaged_is_a_dead_letter():
+    async def handler(shop, turn):
+        name = "flight" if turn.events[0].type == "task_assigned" else "hotel"
+        await turn.step(name, shop.effect(name), undo=shop.undo(name))
+        return Suspend(name, holds_seat=False)
+
+    async def test(shop):
+        store = shop.far.broker.store
+        await shop.far.send("dev", "x", id="a")
+        await shop.reaches("a", "running", "waits for the run flight")
+        earlier = await STEPS.keys(store)
+        await shop.far.runs.completed("dev", "flight")
+        await shop.reaches("a", "running", "waits for the run hotel")
+        (key,) = (one for one in {*await STEPS.keys(store)} - {*earlier} if one.endswith(".event"))
+        await shop.restart()
+        store = shop.far.broker.store
+        await store.put(STEPS.bucket, key, b"\xff")
+        await shop.far.cancel("dev", "a")
+        status = await shop.reaches("a", "failed")
+        assert status.outcome == "dead_letter" and key in status.reason
+        assert len(shop.turns) == 2, "no attempt is repeated"
+
+    play(handler, test)
