@@ -86,7 +86,9 @@ def with_sorted_sets(value: object) -> object:
     The order of a set of texts differs between processes, and so would its JSON.
     """
     sets = {
-        id(part): (_SortedSet if isinstance(part, set) else _SortedFrozenSet)(part)
+        id(part): (_SortedSet if isinstance(part, set) else _SortedFrozenSet)(
+            map(with_sorted_sets, part)
+        )
         for _, part in _parts(value, "")
         if isinstance(part, set | frozenset)
     }
@@ -101,6 +103,9 @@ class _SortedSet(set[object]):
 class _SortedFrozenSet(frozenset[object]):
     def __iter__(self) -> Iterator[object]:
         return iter(sorted(super().__iter__(), key=repr))
+
+    def __repr__(self) -> str:  # a set around this one is sorted by it
+        return repr([*self])
 
 
 def check_shape(shape: Any) -> None:

@@ -12,6 +12,7 @@ from pydantic import BaseModel
 from crewlet import Nak, Node, Suspend
 from crewlet.agents.tools.toolbox import Toolbox
 from crewlet.broker.coordination.unreadable import still_unreadable
+from crewlet.common.task_arguments import task_text
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, StoreUnavailable, TaskFailed
 from crewlet.turns.durable.rows import STEPS
@@ -359,6 +360,13 @@ def test_a_repeat_may_have_the_members_of_a_set_in_another_order(make):
         assert await shop.far.request("dev", make([0, 8]), id="7") == '{"tags":[0,8]}'
 
     play(handler, test)
+
+
+@pytest.mark.certifies(4460)
+def test_a_set_within_a_set_has_a_fixed_order_too():
+    for tags in ([8, 0], [0, 8]):
+        assert task_text({frozenset(tags), frozenset([1])}) == "[[0,8],[1]]"
+        assert task_text({("a", frozenset(tags))}) == '[["a",[0,8]]]'
 
 
 @pytest.mark.certifies(4373)
