@@ -49,6 +49,9 @@ EARLY: Final = StoreTable(
 MAX_RESULTS_PER_RUN: Final = 100
 """The most early results for one run id. Later ones are dropped."""
 
+SPARE_IDS: Final = 100
+"""A seat's run ids are read again once their number has doubled, and grown by so many more."""
+
 
 class EarlyResults:
     """The early results of this node's seats. Methods raise StoreUnavailable.
@@ -59,12 +62,17 @@ class EarlyResults:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._ids: dict[str, set[str]] = {}
+        self._reload_at: dict[str, int] = {}  # by seat, a size of its `_ids`
 
     async def load(self, handle: str) -> None:
         rows = await EARLY.readable(self._store, f"{handle}.")
         self._ids[handle] = {row.value.run_id for row in rows}
+        self._reload_at[handle] = 2 * len(rows) + SPARE_IDS
 
     async def add(self, handle: str, result: EarlyResult) -> None:
+        """Calls for one seat must not overlap."""
+        if len(self._ids.get(handle, ())) >= self._reload_at.get(handle, SPARE_IDS):
+            await self.load(handle)  # any node may have swept results, and none tells this one
         self._ids.setdefault(handle, set()).add(result.run_id)
         if len(await self._rows(handle, result.run_id)) < MAX_RESULTS_PER_RUN:
             key = key_of(key_of(handle, result.run_id), result.end.notice.id)

@@ -16,7 +16,7 @@ from crewlet.common.task_arguments import task_text
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, StoreUnavailable, TaskFailed
 from crewlet.turns.durable.rows import STEPS
-from crewlet.turns.runs.early import EARLY
+from crewlet.turns.runs.early import EARLY, erase_unclaimed
 from tests.agents.sessions import Board
 from tests.node.tasks.fleet import BROKERS
 from tests.turns.durable.shop import DAY_S, play
@@ -69,6 +69,23 @@ def test_an_early_result_lasts_as_long_as_its_task_and_answers_no_later_one():
         await asyncio.sleep(1)
         await shop.far.erase("dev", "ada")
         assert await EARLY.keys(shop.far.broker.store) == []
+
+    play(two_managers, test)
+
+
+@pytest.mark.certifies(4461)
+def test_a_node_forgets_the_early_results_that_a_sweep_has_erased():
+    async def test(shop):
+        shop.go.set()
+        for day in range(6):
+            await erase_unclaimed(shop.far.broker.store, lambda seat, at: False)
+            for number in range(50):
+                await shop.far.runs.completed("dev", f"{day}-{number}" if number else "first", "1")
+            await shop.drained()
+            await asyncio.sleep(5)
+        assert 50 <= len(shop.near.runs._control.early._ids["dev"]) <= 200
+        await shop.far.runs.completed("dev", "second", "2")
+        assert await shop.far.request("dev", "x", timeout_s=60) == "1 2"
 
     play(two_managers, test)
 
