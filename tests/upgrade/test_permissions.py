@@ -44,8 +44,9 @@ def test_all_missing_permissions_are_named_and_nothing_changes(stored, code_of, 
 
     said = refused_start(company, *as_user("narrow"))
 
-    assert "may not publish to $JS.API.STREAM.UPDATE.CREWLET_AGENT, " in said
-    assert "$JS.API.STREAM.UPDATE.CREWLET_DLQ, " in said
+    assert "may not publish to $JS.API.STREAM.UPDATE." in said
+    for stream in ("CREWLET_AGENT", "CREWLET_DLQ", "CREWLET_EVENTS"):
+        assert f"$JS.API.STREAM.UPDATE.{stream}, " in said
     assert "$JS.API.STREAM.PURGE.KV_crewlet_ownership. The migration has changed nothing" in said
     assert asyncio.run(broker_state(url_of("admin"))) == before
     company.up(*as_user("guide")).call("seat.resume", handle="dev")
