@@ -26,6 +26,7 @@ def test_another_conversation_passes_a_backlog_also_on_the_next_node(broker, cou
     async def test(desk):
         node = await desk.start(WIDE)
         await node.node.send("dev", "wait", conversation="big")
+        await desk.until(desk.texts)  # turns of two conversations may start in either order
         await backlog(node, "big", count)
         await node.node.send("dev", "first", conversation="small")
         await desk.until(lambda: "first" in desk.texts())
