@@ -70,6 +70,14 @@ def open_writer(path: Path) -> apsw.Connection:
     return db
 
 
+def vacuum_into(db: apsw.Connection, target: Path) -> None:
+    """Copy the database into a new, private file. Call `finish_copy` afterwards."""
+    create_private(target)
+    # Otherwise a table's first rows also stay in its root page, where no erasure finds them.
+    db.pragma("secure_delete", True)
+    db.execute("VACUUM INTO ?", (str(target),))
+
+
 def finish_copy(path: Path) -> None:
     """Write the checksums of a new copy, made by `VACUUM INTO` or by the backup API.
 

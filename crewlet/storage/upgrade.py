@@ -41,9 +41,8 @@ def _convert(path: Path, draft: Path) -> None:
         # program has the file open.
         db.pragma("journal_mode", "DELETE")
         _remove(draft)  # left by a kill
-        sqlite.create_private(draft)
         db.reserve_bytes(reserve=sqlite.CHECKSUM_BYTES)
-        db.execute("VACUUM INTO ?", (str(draft),))
+        sqlite.vacuum_into(db, draft)
     sqlite.finish_copy(draft)
     sqlite.open_writer(draft).close()  # turns the write-ahead log on again
     disk.flush([draft])

@@ -65,3 +65,26 @@ def test_a_copy_needs_no_room_in_the_temporary_folder(tmp_path):
     finally:
         full.unregister()
     assert_whole(tmp_path / "copy.db")
+
+
+def copied_for_a_backup(path):
+    copy_day(path, path.with_name("copy.db"))
+    return path.with_name("copy.db")
+
+
+def converted(path):
+    add_checksums(path.parent)
+    return path
+
+
+@pytest.mark.certifies(4387)
+@pytest.mark.parametrize("copy_of", [copied_for_a_backup, converted])
+def test_no_bytes_remain_of_a_text_that_is_erased_from_a_copy(copy_of, tmp_path):
+    with contextlib.closing(apsw.Connection(str(tmp_path / "day.db"))) as db:
+        db.execute("CREATE TABLE t (x)")
+        db.executemany("INSERT INTO t VALUES (?)", [(f"private {n:500}",) for n in range(50)])
+    copy = copy_of(tmp_path / "day.db")
+    with contextlib.closing(sqlite.open_writer(copy)) as db:
+        db.pragma("secure_delete", True)
+        db.execute("UPDATE t SET x = 'erased ' || printf('%501d', 0)")
+    assert b"private" not in copy.read_bytes()

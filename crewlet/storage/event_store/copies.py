@@ -14,10 +14,9 @@ RECORD_FOLDER: Final = "record"
 
 def copy_day(source: Path, target: Path) -> None:
     """Copy a day as of one moment. Raises apsw.Error, also if the file is damaged."""
-    sqlite.create_private(target)
     with contextlib.closing(apsw.Connection(str(source), flags=apsw.SQLITE_OPEN_READONLY)) as db:
         db.set_busy_timeout(sqlite.BUSY_MS)
-        db.execute("VACUUM INTO ?", (str(target),))
+        sqlite.vacuum_into(db, target)
     sqlite.finish_copy(target)
 
 
