@@ -288,7 +288,7 @@ def test_a_connection_serves_many_turns_and_ends_with_its_revision_or_node(entry
             assert vendor.connections == vendor.open_connections == 1
             current = rig.node.current
             old = current.handlers  # so that no collection closes the socket
-            current._hold(current.build_handlers(company))
+            current._use_handlers(current.build_handlers(company))
             await closed(vendor)
             await rig.turn()
         await closed(vendor)
