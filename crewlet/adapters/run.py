@@ -19,10 +19,12 @@ from crewlet.adapters.inner_calls import InnerCalls
 from crewlet.adapters.meter import Meter
 from crewlet.agents import prompt
 from crewlet.agents.builtin_tools import definition_of
+from crewlet.agents.calls.asked_calls import AskedCalls
 from crewlet.agents.calls.briefing import Briefing, keep_system, keep_tools
 from crewlet.agents.calls.execution import STORED_RESULT_CHARS
 from crewlet.agents.calls.long_results import READ_MORE
 from crewlet.agents.calls.session import AgentSession, remarks_on
+from crewlet.agents.calls.write_rules import call_digest
 from crewlet.agents.conversation.memory.history import hint, request_messages
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened, tool_message
 from crewlet.agents.conversation.memory.situation import news
@@ -42,6 +44,10 @@ INTERRUPTED: Final = (
     "Outcome unknown: the turn was interrupted during this call, which may have taken effect."
 )
 NOT_YET: Final = "Not called yet: the turn waits."
+NOT_APPROVED_YET: Final = (
+    "Not called: an earlier task waits for a person's approval. "
+    "Make this call again when a message says that it is approved."
+)
 STEP_DONE: Final = "That was one step of this turn. Now do your own part, as your instructions say."
 AFTER_MISTAKE: Final = "The run ended with this error, and now goes on."
 OTHER_CALLS: Final = "A call that the error does not explain may have taken effect."
@@ -120,12 +126,17 @@ class FrameworkRun:
 
     async def resume(self) -> None:
         """Finish the calls that an earlier attempt left open. Raises Waits."""
+        is_postponed = False  # the calls after one that waits for a person were not begun either
         for call in self._log.open_calls():
-            if self._calls_seat_tool(call) and self._is_of_this_step(call):
+            if not self._calls_seat_tool(call):
+                await self._log.append(tool_message(call, INTERRUPTED, failed=True))
+            elif self._is_of_this_step(call):
                 await self.call(call)
                 self.raise_if_halted()
             else:
-                await self._log.append(tool_message(call, INTERRUPTED, failed=True))
+                is_postponed = is_postponed or self._waits_for_person(call)
+                text = NOT_APPROVED_YET if is_postponed else INTERRUPTED
+                await self._log.append(tool_message(call, text, failed=True))
         await self.inner_calls.tell()
         await keep_system(self.session, self.instructions)
         await keep_tools(self.session, [definition_of(tool) for tool in self.tools])
@@ -150,6 +161,11 @@ class FrameworkRun:
     def _calls_seat_tool(self, call: Call) -> bool:
         """Whether crewlet runs the called tool. The framework runs the agent's own tools."""
         return call.name in (READ_MORE.name, *self.session.tool_names)
+
+    def _waits_for_person(self, call: Call) -> bool:
+        arguments = decoded(call.arguments.strip() or "{}")
+        asked_calls = AskedCalls(self._log, self.turn.turn_id)
+        return isinstance(arguments, dict) and asked_calls.has(call_digest(call.name, arguments))
 
     def _is_of_this_step(self, call: Call) -> bool:
         """Whether the call was chosen in the step that runs now.

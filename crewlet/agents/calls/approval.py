@@ -12,11 +12,13 @@ from crewlet.agents.calls.write_rules import (
     call_digest,
 )
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.rows import Begun, Result
 from crewlet.agents.services import agents_of
 from crewlet.turns.context import (
     fence_of,
 )
 from crewlet.turns.contract.decision import Approved, Parked, Refused
+from crewlet.turns.contract.step import step_scope
 from crewlet.turns.contract.tool import ToolResult
 from crewlet.turns.contract.tool_source import SupportsPreview, SupportsScreening
 from crewlet.turns.contract.turn import Turn
@@ -35,6 +37,9 @@ class CallApprovals:
         """Ask for approval if the call needs it. Returns None if the call may be made."""
         asked_calls = AskedCalls(self._log, self._turn.turn_id)
         digest = call_digest(request.tool.name, request.arguments)
+        for write in self._log.state.writes.values() if request.by_code else ():
+            if write.is_refused and write.digest == digest:
+                return ToolResult(write.result, failed=True)
         if not (asked_calls.has(digest) or await self._needs_approval(request)):
             return None
         if self._agents is None or self._agents.approvals is None:
@@ -56,10 +61,29 @@ class CallApprovals:
                 return None
             case Refused() as refusal:
                 self.refused.add(request.call.id)
+                if request.by_code:
+                    await self._log_refusal(request, digest, refusal.text)
                 await asked_calls.refused(digest)
                 return ToolResult(refusal.text, failed=True)
             case Parked() as parked:
                 return parked
+
+    async def _log_refusal(self, request: CallRequest, digest: str, text: str) -> None:
+        """Keep the refusal with the turn's writes, which last for as long as its task.
+
+        A handler's code makes the call again after each wait, when the request may be long gone.
+        """
+        call = Begun(
+            tool=request.tool.name,
+            digest=digest,
+            arguments=request.shown,
+            key="",
+            by_code=True,
+            step=step_scope(),
+            is_refused=True,
+        )
+        await self._log.stage(call)
+        await self._log.write(Result(begun=self._log.last, status="failed", text=text))
 
     async def _needs_approval(self, request: CallRequest) -> bool:
         # A call that resumes an approval request must get that request's answer, even if the log

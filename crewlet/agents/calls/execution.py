@@ -6,7 +6,6 @@ the same call, it gets the logged result, or is told that the outcome is unknown
 """
 
 import asyncio
-import json
 from collections import Counter
 from collections.abc import Callable, Mapping
 from datetime import datetime
@@ -64,7 +63,6 @@ UNKNOWN: Final = (
 )
 TURN_OVER: Final = "Not called: the turn is over."
 
-ARGUMENT_CHARS: Final = 300
 STORED_RESULT_CHARS: Final = 1_000_000
 
 _PARKED_WRITE: Final = "parked_write"
@@ -165,19 +163,17 @@ class CallExecutor:
     async def _make(self, request: CallRequest, digest: str, key: str) -> ToolResult | Parked:
         """Log the write as begun and make it. An empty `key` asks for a new idempotency key."""
         tool = request.tool
-        arguments = request.arguments
         if isinstance(request.source, SupportsPrepare):
             await request.source.prepare(self._turn, tool.name)
         await confirm(self._turn)
         if self.is_over():  # the call may have waited behind another write
             return ToolResult(TURN_OVER, failed=True)
         key = key or self._new_key(tool)
-        shown = shortened(json.dumps(arguments, ensure_ascii=False), ARGUMENT_CHARS)
         reached("before_write_begun")
         # Stored before the call. A rerun that finds this row without a result knows that the call
         # may have taken effect.
         row = Begun(
-            tool=tool.name, digest=digest, arguments=shown, key=key, by_code=request.by_code
+            tool=tool.name, digest=digest, arguments=request.shown, key=key, by_code=request.by_code
         )
         # A retry of a handler's own code matches a call only with those of the same durable step.
         # A turn that a model runs has no steps, and `step=None` matches a call anywhere.

@@ -1,12 +1,14 @@
 """One tool call, with what its caller knew when it made the call. No I/O."""
 
+import json
 from collections.abc import Mapping, Sequence, Set
-from typing import Any
+from typing import Any, Final
 
 from msgspec import Struct
 
 from crewlet.agents.conversation.memory.log_state import (
     OpenCall,
+    shortened,
 )
 from crewlet.agents.conversation.rows import (
     Message,
@@ -15,6 +17,8 @@ from crewlet.agents.conversation.rows import (
 from crewlet.agents.models.reply import Call
 from crewlet.turns.contract.tool import Tool
 from crewlet.turns.contract.tool_source import ToolSource
+
+ARGUMENT_CHARS: Final = 300
 
 
 class CallRequest(Struct, frozen=True, kw_only=True):
@@ -43,6 +47,11 @@ class CallRequest(Struct, frozen=True, kw_only=True):
     def by_code(self) -> bool:
         """Whether a user's Python code made the call. Only then it has no id."""
         return not self.call.id
+
+    @property
+    def shown(self) -> str:
+        """The short form of the arguments for the log."""
+        return shortened(json.dumps(self.arguments, ensure_ascii=False), ARGUMENT_CHARS)
 
     def was_told(self, write: Write) -> bool:
         """Whether the caller knew the outcome of this earlier write when it made this call.

@@ -38,6 +38,7 @@ class Write(Struct, frozen=True, kw_only=True, omit_defaults=True):
     - `by_code` means that a user's Python code made it, and no model.
     - `step` is the key of the `turn.step` inside which it was made, or '' for none. It is None if
       that was not recorded, as for a handler that has no steps.
+    - `is_refused` means that it was not made, because a person refused it or did not answer.
     """
 
     position: int
@@ -50,6 +51,7 @@ class Write(Struct, frozen=True, kw_only=True, omit_defaults=True):
     result_position: int = 0
     by_code: bool = False
     step: str | None = None
+    is_refused: bool = False
 
 
 class TurnSummary(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -120,7 +122,7 @@ class Said(_Row, frozen=True, kw_only=True, tag="message"):
 
 
 class Begun(_Row, frozen=True, kw_only=True, tag="begun"):
-    """Written before a writing call. `key` is its idempotency key."""
+    """Written before a writing call, or in place of one that was refused. See `Write`."""
 
     tool: str
     digest: str
@@ -128,6 +130,7 @@ class Begun(_Row, frozen=True, kw_only=True, tag="begun"):
     key: str
     by_code: bool = False
     step: str | None = None
+    is_refused: bool = False
 
 
 class Result(_Row, frozen=True, kw_only=True, tag="result"):

@@ -161,9 +161,10 @@ class RunFinisher:
         run = stored.run
         if not run.told or run.end is None or self._clock.now() - run.end.at <= self._kept:
             return
-        # The answer to a request for a merge may still wait in the mailbox of a seat that is held.
-        # Its row stays until the ledger shows that the answer was handled.
-        may_wait = run.request is not None and run.request.waits_for_lander
+        # A refusal, or the answer to a request for a merge, may still wait in the mailbox of a seat
+        # that is held. Its row stays until the ledger shows that the answer was handled.
+        request = run.request
+        may_wait = request is not None and (request.waits_for_lander or request.is_unread_refusal)
         if not may_wait or await self._ledger.worked(
             run.handle, [notices.ended_event(run, run.end).id]
         ):

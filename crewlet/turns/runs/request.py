@@ -62,6 +62,12 @@ class Request(Struct, frozen=True, kw_only=True):
         return self.kind == "approval" and self.tool not in (MERGE, PLAN)
 
     @property
+    def is_unread_refusal(self) -> bool:
+        """Whether its call was refused or has expired, and no turn has been told that yet."""
+        is_no = self.verdict is not None and self.verdict.answer != "yes"
+        return self.is_call and is_no and not self.used_in
+
+    @property
     def waits_for_lander(self) -> bool:
         """Whether a merge was answered, but the lander, which merges, has not used the answer yet.
 

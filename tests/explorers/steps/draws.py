@@ -13,7 +13,7 @@ HAS_WAITS = hasattr(Turn, "wait")
 """False when the explorer proves itself on a release without them."""
 
 KINDS = {"step": 9, "loop": 1, "try": 3, "together": 3, "run": 2}
-KINDS |= {"wait": 4, "sleep": 2, "consult": 2, "race": 3, "approval": 1} if HAS_WAITS else {}
+KINDS |= {"wait": 4, "sleep": 2, "consult": 2, "race": 3, "approval": 2} if HAS_WAITS else {}
 CALLS = {"effect": 6, "charge": 3, "ask": 2, "agent": 2}
 
 
@@ -77,7 +77,9 @@ class Programs:
             case "run":
                 return p.Run(name)
             case "approval":
-                return p.Approval(name, pick((0, 20, 3 * DAY_S)))
+                by = pick(("step", "handler", "agent"))
+                is_pair = by != "agent" and pick((False, False, True))
+                return p.Approval(name, pick((0, 20, 3 * DAY_S)), by, is_pair)
             case "wait":
                 branches = () if depth > 1 else (self._block(2, 0), self._block(2, 0))
                 return p.Wait(name, pick((None, None, 0.5, 20, 3 * DAY_S)), *branches)

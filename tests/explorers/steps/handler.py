@@ -93,7 +93,8 @@ class Process:
     async def call(self, turn, name, arguments):
         await self.travel()
         amount = arguments["amount"]
-        number = self.worlds[arguments["task"]].make(f"charge {amount}", arguments["key"])
+        world = self.worlds[arguments.get("task") or turn.task_ids[0]]
+        number = world.make(f"charge {amount}", arguments["key"])
         await self.travel()
         return ToolResult(f"receipt {amount}/{number}")
 
@@ -128,6 +129,33 @@ class Model(Adapter):
         return None
 
 
+class Releaser(Adapter):
+    """An agent whose call needs approval. It calls again until that is made or refused."""
+
+    name = "releaser"
+
+    def __init__(self, world: World, amount: str) -> None:
+        super().__init__()
+        self._world = world
+        self._amount = amount
+
+    async def drive(self, run):
+        own = f"{self._world.id} {self._amount} "
+        while True:
+            told = [it.text for it in run.history() if it.role == "tool" and own in it.calls[0].id]
+            if any("unknown" in text for text in told) and not self._world.sent[self._amount]:
+                self._world.wrong.append(f"{self._amount} is of unknown outcome before any answer")
+            if told and (told[-1].startswith("receipt") or "not approve" in told[-1]):
+                return "yes" if told[-1].startswith("receipt") else "no"
+            call = Call(f"{own}{len(told)}", RELEASE.name, json.dumps({"amount": self._amount}))
+            await run.answered("", [call], None)
+            await run.call(call)
+            run.raise_if_halted()
+
+    def ending_of(self, error):
+        return None
+
+
 class NoResult(BaseException):
     """The run has no stored result."""
 
@@ -149,9 +177,10 @@ class Attempt:
                 self._process.must_fail = False
                 raise ConnectionError("the handler's own code has failed")
             if isinstance(one, p.Approval):
-                if isinstance(result := await self._release(one), Parked):
-                    return Suspend(result.run_id)
-                lines.append(f"{one.name}: released")
+                results = await self._release(one)
+                if parked := [it for it in results if isinstance(it, Parked)]:
+                    return Suspend(parked[0].run_id)
+                lines += [f"{name}: {it!r}" for name, it in zip(one.calls, results, strict=True)]
                 continue
             if not isinstance(one, p.Run):
                 lines += await self._statement(one, "")
@@ -165,14 +194,26 @@ class Attempt:
             lines.append(f"{one.name}: {result!r}")
         if not any(isinstance(one, p.Run) for one in self._world.program):
             lines.append(self._turn.text)
+        self._world.answers += "Waiting" not in lines  # `gather` may return that as an error
         return json.dumps(lines)
 
-    async def _release(self, one: p.Approval) -> object:
-        arguments = {"task": self._world.id, "amount": one.name}
-        step = self._turn.step(one.name, lambda _: self._turn.call_tool(RELEASE.name, arguments))
-        if not one.sleep_s:
-            return await step
-        return (await asyncio.gather(step, self._turn.sleep(f"by {one.name}", one.sleep_s)))[0]
+    async def _release(self, one: p.Approval) -> list[object]:
+        """Return `yes`, `no` or `Parked` for each call."""
+
+        async def call(name: str, key: str = "") -> object:
+            if one.by == "agent":
+                return (await Releaser(self._world, name)(self._turn)).answer
+            result = await self._turn.call_tool(RELEASE.name, {"amount": name})
+            return result if isinstance(result, Parked) else "no" if result.failed else "yes"
+
+        calls = [
+            call(name) if one.by == "handler" else self._turn.step(name, partial(call, name))
+            for name in one.calls
+        ]
+        sleeps = [self._turn.sleep(f"by {one.name}", one.sleep_s)] if one.sleep_s else []
+        if len(calls + sleeps) == 1:
+            return [await calls[0]]
+        return (await asyncio.gather(*calls, *sleeps))[: len(calls)]
 
     def _result_of(self, run_id: str, key: str) -> str:
         for event in self._turn.events:

@@ -24,7 +24,7 @@ ACTS = {
     "cancel": 3,
     "retry": 1,
     "block": 1,
-    "approve": 2,
+    "decide": 4,
 }
 
 SECONDS = {
@@ -49,7 +49,7 @@ class Machine(Explorer):
         random = Random(seed)
         program = Programs(random).draw()
         # The end of a run shares its turn with the other mail of its conversation.
-        has_run = any(isinstance(one, p.Run) for one in program)
+        has_run = any(type(one) is p.Run for one in program)
         conversation = "" if has_run else random.choice(("", "ada"))
         self.story = Story(program, random.choice((1, 1, 2)), conversation)
         self._waits = [
@@ -72,7 +72,7 @@ class Machine(Explorer):
                 at=random.randint(0, random.choice((3, 10, 30))),
                 task=random.randrange(len(self.story.worlds)),
                 name=random.choice(self._waits) if is_signal else "",
-                value=random.choice(("yes", "no")) if is_signal else "",
+                value=random.choice(("yes", "no")) if is_signal or what == "decide" else "",
                 seconds=random.choice(SECONDS.get(what, (0,))),
             )
         )

@@ -161,15 +161,25 @@ class PlainRuns:
                 if isinstance(one, p.Step):
                     yield from self._step(one, one.name + suffix, path, may_be_cut)
                 elif isinstance(one, p.Approval):
-                    effects = (*path.effects, f"charge {one.name}")
-                    lines = (*path.lines, f"{one.name}: released")
-                    yield replace(path, effects=effects, lines=lines, steps=path.steps + 1)
+                    yield from self._approval(one, path)
                 else:
                     yield from self._wait(one, suffix, path, may_be_cut)
                 if self._world.cancel_sent:
                     yield replace(path, error=STOPPED, stop=STOPPED)
                 if may_be_cut:
                     yield replace(path, error=HALTED)
+
+    def _approval(self, one: p.Approval, path: Path) -> Iterator[Path]:
+        """A person's first answer is final."""
+        for answers in itertools.product(*(self._values(one, name) for name in one.calls)):
+            pairs = list(zip(one.calls, answers, strict=True))
+            made = (f"charge {name}" for name, answer in pairs if answer == "yes")
+            lines = (*path.lines, *(f"{name}: {answer!r}" for name, answer in pairs))
+            yield replace(path, effects=(*path.effects, *made), lines=lines, steps=path.steps + 1)
+        if self._world.cancel_sent:  # it may come between the two calls of a pair
+            said = {name: {it.value for it in self._world.sent[name]} for name in one.calls}
+            optional = (*path.optional, *(f"charge {it}" for it in said if "yes" in said[it]))
+            yield replace(path, optional=optional, error=STOPPED, stop=STOPPED)
 
     def _step(self, step: p.Step, name: str, path: Path, may_be_cut: bool) -> Iterator[Path]:
         world = self._world

@@ -89,9 +89,19 @@ class Run(Node):
 
 
 class Approval(Run):
-    """A step whose tool call needs a person's yes. With `sleep_s`, a sleep runs beside it."""
+    """A tool call that needs a person's yes. Its arguments are equal in all tasks.
+
+    `by` is `step`, `handler` (outside steps) or `agent` (an adapter in a step). With `sleep_s`, a
+    sleep runs beside it, and with `is_pair` a second such call.
+    """
 
     sleep_s: float = 0
+    by: str = "step"
+    is_pair: bool = False
+
+    @property
+    def calls(self) -> tuple[str, ...]:
+        return (self.name, f"{self.name}b") if self.is_pair else (self.name,)
 
 
 class Wait(Node):

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 import random
 from collections import Counter
 from contextlib import ExitStack, closing, suppress
@@ -15,6 +16,7 @@ from actors.system.virtual import VirtualLoop
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.errors import CrewletError, NodeRefused
+from crewlet.events.ids import named_id
 from crewlet.features.approvals.answers import decide
 from crewlet.framework.feature import Parts
 from crewlet.testing.offline import node_of
@@ -40,6 +42,8 @@ roles:
 WRITE_S = 0.002
 QUIET_S = 3.0
 """An act does not wait for its point if nothing has happened for this long."""
+
+FAULTS = frozenset({"crash", "hand_off", "outage"})
 
 WRITES = {
     "store": ("create", "update", "put", "delete", "delete_if", "record"),
@@ -170,7 +174,7 @@ class Story:
         if act.what == "crash" and not reached.done():
             self._kill(self._owner)
         world = list(self.worlds.values())[act.task % len(self.worlds)]
-        if act.what in ("signal", "cancel", "retry", "approve"):
+        if act.what in ("signal", "cancel", "retry", "decide"):
             # The next act may come during this call, and may kill its node.
             self._calls.append(self.loop.create_task(self._call(act, world)))
             await asyncio.sleep(0)
@@ -267,12 +271,15 @@ class Story:
             world.cancel_confirmed = True
             world.ended_by_cancel |= status.outcome == "stopped"
 
-    async def approve(self, node, world: World, act: Act) -> None:
-        """A person says yes to each request of the task."""
+    async def decide(self, node, world: World, act: Act) -> None:
+        """A person says yes or no to each request of the task."""
         for run in await node.runs.all("dev"):
-            if run.request and not run.over and f'"{world.id}"' in run.request.arguments:
-                yes = Verdict(answer="yes", at=LoopClock(self.loop).now(), by="ada")
-                await decide(node.runs, run, yes)
+            if run.request and not run.over and named_id("dev", world.id) in run.origin.triggers:
+                sent = Sent(act.value)
+                world.sent[json.loads(run.request.arguments)["amount"]].append(sent)
+                verdict = Verdict(answer=act.value, at=LoopClock(self.loop).now(), by="ada")
+                await decide(node.runs, run, verdict)
+                sent.counts = True
 
     async def retry(self, node, world: World, act: Act) -> None:
         await node.retry("dev", world.id)
@@ -307,8 +314,8 @@ class Story:
         for _ in range(len(self.names) + 2):
             await self._settle()
             for one, world in itertools.product(self.names.values(), self.worlds.values()):
-                if isinstance(one, p.Approval):
-                    await self._call(Act("approve"), world)
+                for _ in one.calls if isinstance(one, p.Approval) else ():
+                    await self._call(Act("decide", value="yes"), world)
                     await self._settle()
             for id in self.worlds:
                 results[id] = results.get(id) or await self._result_of(id)
@@ -324,6 +331,8 @@ class Story:
                 wrong.append(f"{id} does not end: {await self._node.status('dev', id)}")
             else:
                 wrong += [f"{id}: {line}" for line in judge(self.worlds[id], result)]
+            if self.worlds[id].answers > 1 and FAULTS.isdisjoint(act.what for act in self.acts):
+                wrong.append(f"{id} has come to its end twice, without a fault")
         return wrong
 
     def _longest_wait_s(self) -> float:

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.explorers import explore
+from tests.explorers.steps.draws import DAY_S
 from tests.explorers.steps.machine import Machine
 from tests.explorers.steps.oracle import Result, judge
 from tests.explorers.steps.program import (
@@ -109,6 +110,23 @@ def test_a_cancelled_task_ends_if_its_stop_has_made_a_group_cancel_a_step():
     branches = ((Step("step4"), Step("step5")), (Step("step6", (Charge(10),), undo=True),))
     program = (Try((Together("group", branches),), "Exception", final=(Step("step9"),)),)
     check(program, 1, "ada", [Act("hand_off"), Act("cancel", at=10)])
+
+
+@pytest.mark.certifies(4546)
+def test_a_refusal_outlasts_a_wait_of_days():
+    check((Approval("approval1", 3 * DAY_S, "handler"),), acts=[Act("decide", 20, value="no")])
+
+
+@pytest.mark.certifies(4547, 4549)
+@pytest.mark.parametrize("by", ["step", "handler", "agent"])
+def test_two_tasks_of_a_conversation_have_equal_calls_approved(by):
+    assert check((Approval("approval1", by=by),), 2, "ada")["effects"] == 2
+
+
+@pytest.mark.certifies(4548)
+@pytest.mark.parametrize("by", ["step", "handler"])
+def test_two_calls_of_one_attempt_need_approval(by):
+    assert check((Approval("approval1", by=by, is_pair=True),))["effects"] == 2
 
 
 @pytest.mark.certifies(4545)

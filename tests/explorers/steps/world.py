@@ -8,7 +8,10 @@ from tests.explorers.steps.program import Block
 
 @dataclass
 class Sent:
-    """A signal, or a run's result. `counts` is None if the call broke off without a reply."""
+    """A signal, a run's result, or a person's answer to a call.
+
+    `counts` is None if the call broke off without a reply.
+    """
 
     value: str
     counts: bool | None = None
@@ -36,6 +39,8 @@ class World:
     """For each step with an `undo`, the attempts that have come to it before a confirmed cancel."""
     interrupted: set[str] = field(default_factory=set)
     """The steps that have begun again although an earlier call may have had no end."""
+    answers: int = 0
+    """How often the handler has come to its end."""
     cancel_sent: bool = False
     cancel_confirmed: bool = False
     ended_by_cancel: bool = False

@@ -149,9 +149,10 @@ class LogState:
                     digest=row.digest,
                     arguments=row.arguments,
                     key=row.key,
-                    status="begun",
+                    status="failed" if row.is_refused else "begun",
                     by_code=row.by_code,
                     step=row.step,
+                    is_refused=row.is_refused,
                 )
             case Result() if row.begun in self.writes:
                 self.writes[row.begun] = replace(
