@@ -1,6 +1,7 @@
 """Tasks begin and cease to wait while a backup copies one stream after the other."""
 
 import asyncio
+import itertools
 from contextlib import suppress
 
 import pytest
@@ -80,3 +81,23 @@ def test_each_task_goes_on_after_the_restore(tmp_path, monkeypatch):
     play(handler, back_up, "jetstream", tmp_path / "old", company=COMPANY)
     asyncio.run(restore())
     play(ungated, go_on, "jetstream", tmp_path / "new/stream", company=COMPANY)
+
+
+@pytest.mark.certifies(4550)
+def test_a_backup_that_never_catches_up_says_so(tmp_path, monkeypatch):
+    copy_late = snapshots._copy_late
+    ids = (f"run-{number}" for number in itertools.count())
+
+    async def back_up(shop):
+        async def copy_and_suspend(api, copy, *more):
+            await copy_late(api, copy, *more)
+            if copy.stream == names.AGENT:
+                await shop.far.send("dev", "Build", id=(id := next(ids)))
+                await shop.until(lambda: shop.far.runs.find("dev", id))
+
+        monkeypatch.setattr(snapshots, "CATCH_UP_ROUNDS", 2)
+        monkeypatch.setattr(snapshots, "_copy_late", copy_and_suspend)
+        await stage(shop.far.broker, tmp_path / "new", missing=(missing := {}))
+        assert list(missing) == ["the tasks whose wait has just ended"]
+
+    play(handler, back_up, "jetstream", tmp_path / "old", company=COMPANY)

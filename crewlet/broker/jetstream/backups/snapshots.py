@@ -139,7 +139,8 @@ async def snapshot(
             unsealed[stream] = copy
             copied_at[stream] = datetime.now(UTC)
             if stream == _WAITS[-1]:
-                await _catch_up(api, unsealed)
+                if not await _catch_up(api, unsealed):
+                    _note_unsettled(missing)
                 copied_at = dict.fromkeys(unsealed, datetime.now(UTC))
         if OWNERSHIP in unsealed:
             # Streams that were copied later may name newer revisions of leases. The last revision
@@ -149,12 +150,12 @@ async def snapshot(
             yield await _sealed(copy, copied_at[stream])
 
 
-async def _catch_up(api: Api, copies: dict[str, _Copy]) -> None:
+async def _catch_up(api: Api, copies: dict[str, _Copy]) -> bool:
     """Append the late messages of these streams, until `_WAITS` are unchanged during a round.
 
     A task that waits is in its run's row, and before and after that in a message. It moves both
     ways, so with any order of the copies it could be in neither, and would never go on. A round
-    takes milliseconds. If each has a change, only a task that moves in the last is at risk.
+    takes milliseconds. Return False if each has had a change.
     """
     watched = [one for one in _WAITS if one in copies]
     failures = 0
@@ -164,11 +165,20 @@ async def _catch_up(api: Api, copies: dict[str, _Copy]) -> None:
             for stream in filter(copies.__contains__, _CAUGHT_UP):
                 await _copy_late(api, copies[stream])
             if [await _last_of(api, one) for one in watched] == before:
-                return
+                return True
         except ApiError, Unavailable:
             failures += 1
             if failures == TRIES or not left:
                 raise
+    return False
+
+
+def _note_unsettled(missing: dict[str, str] | None) -> None:
+    """The copies are kept, because only a task that has moved in the last round is at risk."""
+    problem = "tasks began and ceased to wait faster than they could be copied; try again"
+    if missing is None:
+        raise Unavailable(problem)
+    missing["the tasks whose wait has just ended"] = problem
 
 
 async def _last_of(api: Api, stream: str) -> int:
