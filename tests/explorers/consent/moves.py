@@ -13,6 +13,7 @@ from tests.explorers.consent.story import Story
 
 MOST_ITEMS = 4
 PRAISE = "This is careful work, and it reads well. " * 15
+TEXTS = ("body", "title")
 LOG = "A line of a pasted log.\n" * 800
 
 FIELDS = {
@@ -305,14 +306,18 @@ class Moves:
         own = {APPROVE: 3, AUTOMERGE: 3, "crewlet refuse": 1, THANKS: 1, self.words(): 4}
         own |= {f"{self.words()}\n{AUTOMERGE}": 1, PRAISE + self.words(): 1}
         steps = {"post": 6, "review": 3, "describe": 1, "delete_post": 2}
-        steps |= {"open_issue": 1, "post_on_other": 1, "post_while_closed": 1}
+        steps |= {"open_issue": 1, "post_on_other": 1, "post_while_closed": 1, "edit_other": 1}
         match step := self.weighted(steps):
             case "post":
                 self._play("post", by, key, on, self.weighted(own))
             case "review":
                 self._play("review", by, key, self.pick("", "", self.words()))
             case "describe":
-                self._play("describe", by, key, on, self.words())
+                field = self.pick(*TEXTS) if on == "issue" else "body"
+                self._play("describe", by, key, on, self.words(), field)
+            case "edit_other":
+                text, field = self.pick((LOG, "body"), *((self.words(), x) for x in TEXTS))
+                self._play(step, self.pick("ada", "bob"), key, self.item(), text, field)
             case "open_issue" | "post_while_closed":
                 self._play(step, self.pick("ada", "bob"), key, self.words())
             case "post_on_other":

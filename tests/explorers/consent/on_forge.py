@@ -58,15 +58,26 @@ class PeopleOnForge(People):
                 self._note_commented_yes(by, key)
         self._wait_unread()
 
-    def describe(self, by, key, on, text):
+    def describe(self, by, key, on, text, field="body"):
         if (number := self._thread(key, on)) and self.history.is_open(key):
-            self.world.forge.api(by, "PATCH", f"issues/{number}", body=text)
+            self.world.forge.api(by, "PATCH", f"issues/{number}", **{field: text})
             self.history.act(by, "words", key)
         self._wait_unread()
 
     def open_issue(self, by, key, text):
         """A new issue for no agent names the item. That counts from the node's next poll."""
         self.world.forge.api(by, "POST", "issues", title="A worry", body=f"Not {key} yet. {text}")
+        self._counts_after_poll(by, key)
+
+    def edit_other(self, by, key, other, text, field="body"):
+        """An edit names the item in the issue of the item `other`, or in a new one of Ada's."""
+        api = self.world.forge.api
+        if other == key or not (number := self._issues.get(other)):
+            number = api("ada", "POST", "issues", title="A worry")["number"]
+            self.wait(READ_WITHIN_S)
+        else:
+            self.history.act(by, "words", other, certain=False)
+        api(by, "PATCH", f"issues/{number}", **{field: f"{text} Do not merge {key}."})
         self._counts_after_poll(by, key)
 
     def post_on_other(self, by, key, other, text):

@@ -58,6 +58,15 @@ def objections_among(
     return [*filter(may_object, entries)]
 
 
+def renamers_among(history: Sequence[Delivery], since: float) -> dict[str, float]:
+    """Return when each person last changed the thread's title after `since`, by login."""
+    return {
+        fields.name(one.payload, "sender", "login"): one.at
+        for one in history
+        if one.event == ENTRY and one.payload["kind"] in RENAMINGS and one.at > since
+    }
+
+
 def text_of(one: Delivery, number: int, *, is_collaborator: bool) -> str:
     """Describe the entry for a comment, such as `Added the label "wip" on #7.`
 

@@ -62,8 +62,8 @@ async def record_on_named(
 ) -> None:
     """Store the act on each open item among `keys`. Raises LogRefusal and StoreUnavailable.
 
-    `text` is the whole text of a post on a forge. With `once`, an item that has an act with this
-    text gets no second one.
+    `text` is the whole text of a post on a forge. With `once`, an item that has this person's act
+    with this text from this thread gets no second one.
     """
     recorder = host.find(Recorder)
     for index, (key, is_no) in enumerate(keys.items()):
@@ -72,7 +72,8 @@ async def record_on_named(
         if recorder and item and item.state not in ("done", "dropped"):
             text_key = text and await keep_text(host.store, item.id, Text(item.key, text))
             row = await ON_ITEMS.get(host.store, key_of(item.id)) if once else None
-            if row and any(one.text_key == text_key for one in row.acts if text_key):
+            known = {(one.by, one.thread, one.text_key) for one in row.acts} if row else set()
+            if text_key and (act.by, act.thread, text_key) in known:
                 continue
             # "words" is the effect of an ordinary comment. It voids an earlier approval too.
             mention = replace(act, effect="no" if is_no else "words", operation=MENTION)

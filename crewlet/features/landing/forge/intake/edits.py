@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.recording.recorder import Recorder
-from crewlet.features.landing.forge import issues
+from crewlet.features.landing.forge import acts, issues
 from crewlet.features.landing.forge.intake.filing import author_of
 from crewlet.features.landing.forge.intake.poll_context import PollContext
 from crewlet.features.landing.forge.links import ApprovalComment, ForgeLink
@@ -59,12 +59,13 @@ class EditFinder:
             return
         digest = issues.digest_of_issue(issue)
         if link.issue_digest not in ("", digest):  # with '', no earlier text is known to compare
-            edits = await context.forge.description_edits(
-                self._thread.number, context.ages.filed(self._item), of_issue=True
-            )
+            since = context.ages.filed(self._item)
+            edits = await context.forge.description_edits(self._thread.number, since, of_issue=True)
             *earlier, (editor, _) = sorted(
                 (edits or {author_of(issue): 0.0}).items(), key=lambda one: one[1]
             )
+            renamers = acts.renamers_among(self._thread.history, since)
+            earlier += [one for one in renamers.items() if one[0] != editor]
             for login, at in earlier:  # the last editor's `automerge` must not end their words
                 note = self._edit(digest, login, at)
                 await self._copy_edit(note, "The issue was edited.", is_collaborator=False)

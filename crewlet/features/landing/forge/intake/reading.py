@@ -187,24 +187,44 @@ class Intake:
                 await self._copy_objections(thread, item)
                 await edits.copy_text_edits()
             await edits.record_changed_approvals()
-        else:
-            await self._record_description(thread)
+        await self._record_description(thread, item)
         if refusal:
             raise PostFailed("refused", refusal)
 
-    async def _record_description(self, thread: Thread) -> None:
-        """Store the title and text of a thread without an item on each item that they name."""
+    async def _record_description(self, thread: Thread, item: Detail | None) -> None:
+        """Store the thread's title and text on the items that they name, unless `item` has them."""
         context = self._context
         opening = next((one for one in thread.history if one.payload["action"] == "opened"), None)
-        text = issues.whole_text_of({"body": issues.text_of(thread.issue)})
+        post = {"body": issues.text_of(thread.issue)}
+        text = issues.whole_text_of(post)
         keys = keys_of(text, context.company)
-        if opening and keys:
-            if description.START in text and sender_of(opening) == await self._forge.me():
-                return  # the node's own pull request, which is not linked to its item yet
-            # No timeline lists an edit, so a later text is dated by the thread's last change.
-            at = opening.at if thread.is_new(opening) else seconds(thread.issue, "updated_at")
-            url = fields.short(thread.issue, "html_url")
-            await context.record_text(replace(opening, at=at), keys, text, url, once=True)
+        if item is not None and keys:
+            link = await self._links.of_item(item.id)
+            if thread.number != link.issue:
+                return
+            keys.pop(item.key, None)
+            if _is_open(item) or link.issue_digest in ("", issues.digest_of_issue(thread.issue)):
+                keys = _keys_cut_off(post, item, context.company)
+        if not (opening and keys):
+            return
+        if description.START in text and sender_of(opening) == await self._forge.me():
+            return  # the node's own pull request, which is not linked to its item yet
+        url = fields.short(thread.issue, "html_url")
+        for login, at in (await self._writers_of(thread, opening)).items():
+            act = replace(opening, at=at, payload={**opening.payload, "sender": {"login": login}})
+            await context.record_text(act, keys, text, url, once=True)
+
+    async def _writers_of(self, thread: Thread, opening: Delivery) -> dict[str, float]:
+        """Return when each person has last written the thread's title or text, by login."""
+        is_issue = "pull_request" not in opening.payload
+        edits = await self._forge.description_edits(thread.number, opening.at, of_issue=is_issue)
+        writers = {sender_of(opening): opening.at} if thread.is_new(opening) else {}
+        if edits is None and not writers:
+            # The forge names no editor, so the text is its author's, as of the last change.
+            writers = {sender_of(opening): seconds(thread.issue, "updated_at")}
+        for known in (edits or {}, acts.renamers_among(thread.history, opening.at)):
+            writers |= {login: max(at, writers.get(login, 0)) for login, at in known.items()}
+        return writers
 
     async def _apply_event(self, thread: Thread, event: Delivery) -> None:
         item = await self._context.item_of(thread.number)
@@ -283,7 +303,7 @@ class Intake:
                 post.at, item, is_new=thread.is_new(post), read_until=thread.cursor.since
             )
             await copier.copy_post(context.op_id(post), timing)
-            await context.record(post, _keys_cut_off(post, item, context.company))
+            await context.record(post, _keys_cut_off(posts.post_of(post), item, context.company))
         else:
             await self._links.change(item.id, lambda link: _with_omitted(link, post))
 
@@ -336,11 +356,10 @@ def _known_by_time(
     return posts.digests_of(one for one in old if one.at in copied or one.at <= until)
 
 
-def _keys_cut_off(post: Delivery, item: Detail, company: Company) -> dict[str, bool]:
+def _keys_cut_off(post: Payload, item: Detail, company: Company) -> dict[str, bool]:
     """Return the other items' keys that a long post has only beyond its copy, like `keys_of`."""
     whole, copied = (
-        keys_of(text_of(posts.post_of(post)), company)
-        for text_of in (issues.whole_text_of, issues.copied_text_of)
+        keys_of(text_of(post), company) for text_of in (issues.whole_text_of, issues.copied_text_of)
     )
     return {key: is_no for key, is_no in whole.items() - copied.items() if key != item.key}
 
