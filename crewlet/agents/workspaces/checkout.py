@@ -459,6 +459,11 @@ class Checkout:
         """Return the checkout's `Snapshot`. Ask for a new one after a process has run here."""
         return Snapshot(await self._sanitized_tree(), self.origin.branch)
 
+    async def take_snapshot(self) -> bool:
+        """Take the `snapshot`, and return whether the checkout has edits that are not pushed."""
+        may_have_edits = await (await self.snapshot()).take() or self._written()
+        return bool(may_have_edits and await self.unpushed())  # three more git commands
+
     async def files(self) -> list[str]:
         """Return a line with the name and the object of each file that git tracks.
 

@@ -34,10 +34,13 @@ class Snapshot:
         self._folder = tree.path.with_suffix(SNAPSHOT)
         self._top = _OfTree(tree, self._folder, branch)
 
-    async def take(self) -> None:
-        await self._top.take()
+    async def take(self) -> bool:
+        """Save the state. Return whether the tree has changed or new files, or has submodules."""
+        may_have_edits = await self._top.take()
         async for tree in submodules.filled(self._tree):
             await self._of_submodule(tree).take()
+            may_have_edits = True
+        return may_have_edits
 
     async def restore(self, choose: Choose | None = None) -> list[str]:
         """Put changed files back, and have git ignore new ones. Without a snapshot, do nothing.
@@ -82,7 +85,7 @@ class _OfTree:
         It is written last and deleted first, so it exists only while the snapshot is complete.
         """
 
-    async def take(self) -> None:
+    async def take(self) -> bool:
         remove_tree(self._folder)
         self._folder.mkdir()
         for copy, original in self._copies.items():
@@ -92,6 +95,7 @@ class _OfTree:
         if edited := [name for name in names if not name.endswith("/")]:
             await self._with_files.stage(edited)
         self.nested.write_bytes(os.fsencode("\0".join(one for one in names if one.endswith("/"))))
+        return bool(names)
 
     async def restore(self, choose: Choose | None = None) -> list[str]:
         for copy, original in self._copies.items():

@@ -97,11 +97,9 @@ async def set_up(
     has_commits = (
         await shell.git("diff", "--quiet", base, timeout_s=SANDBOX_START_TIMEOUT_S)
     ).code == 1
-    has_edits = checkout is not None and bool(await checkout.unpushed())
     with activity(turn, _RUNS_SETUP):
         await _fill_cache(turn, workspace)
-        if checkout is not None:
-            await (await checkout.snapshot()).take()
+        has_edits = checkout is not None and await checkout.take_snapshot()
         result = await _run(turn, shell, workspace, script)
     # A review pushes nothing, and a failed run leaves nothing that is worth a push.
     may_push_own = (has_commits or has_edits) and result.code == 0 and not state_of(turn).reviews
