@@ -190,7 +190,7 @@ def test_no_move_of_a_module_renames_a_schema_unnoticed():
         document = (await (await fleet.start()).http.get("/openapi.json")).json()
         assert set(document["components"]["schemas"]) >= {
             "crewlet.features.delegation.a2a.feature.Listing",
-            "crewlet.features.delegation.a2a.feature.OneChannel",
+            "crewlet.features.delegation.a2a.feature.One",
             "crewlet.features.knowledge.pages.arguments.Arguments",
             "crewlet.features.maintenance.retention.verbs.OfNode",
             "crewlet.features.work.tracker.arguments.Arguments",
@@ -199,6 +199,7 @@ def test_no_move_of_a_module_renames_a_schema_unnoticed():
             "crewlet.node.verbs.dead_letters.One",
             "crewlet.node.verbs.fleet.OfNode",
             "crewlet.node.verbs.run.Listing",
+            "OfConversation",
         }
 
     on_fleet(test)

@@ -66,7 +66,7 @@ class Listing(Paged, frozen=True):
     all: bool = False
 
 
-class OneChannel(Struct, frozen=True, forbid_unknown_fields=True):
+class One(Struct, frozen=True, forbid_unknown_fields=True):
     channel: str
 
 
@@ -99,10 +99,8 @@ async def ls(host: Host, args: Listing, caller: Caller) -> Rows:
             yield _row(host, channel)
 
 
-@VERBS.add(
-    "channel.show", OneChannel, route="GET /asks/{channel}", about="A question and its answer"
-)
-async def show(host: Host, args: OneChannel, caller: Caller) -> Rows:
+@VERBS.add("channel.show", One, route="GET /asks/{channel}", about="A question and its answer")
+async def show(host: Host, args: One, caller: Caller) -> Rows:
     stored = await ChannelStore(host.store).get(args.channel)
     if stored is None:
         raise Refused(

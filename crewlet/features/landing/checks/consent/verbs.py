@@ -55,7 +55,7 @@ class ItemConsent(Struct, frozen=True, kw_only=True):
     may_merge: bool
 
 
-class OfConversation(Struct, frozen=True, forbid_unknown_fields=True):
+class AutomergeQuery(Struct, frozen=True, forbid_unknown_fields=True):
     """`conversation` is `tracker:KEY`, or one of the seat `handle` such as `chat:NAME`."""
 
     conversation: str
@@ -150,12 +150,12 @@ async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:
 
 @VERBS.add(
     "workspace.automerge_in",
-    OfConversation,
+    AutomergeQuery,
     route="GET /automerge",
     about="Whose automerge a new text on an item or in a conversation would end",
     row=AutomergeIn,
 )
-async def automerge_in(host: Host, args: OfConversation, caller: Caller) -> Rows:
+async def automerge_in(host: Host, args: AutomergeQuery, caller: Caller) -> Rows:
     # Imported here, so that loading this module does not load the tracker.
     from crewlet.features.landing.checks.consent.outlook import consent_on
     from crewlet.features.landing.checks.lineage.reader import read_consent
