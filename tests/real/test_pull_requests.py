@@ -6,6 +6,7 @@ from contextlib import suppress
 import httpx2
 import pytest
 
+from actors.admin import CallFailed, NoAnswer, NotRunning
 from crewlet.features.landing.checks.machine.sentences import DISCUSSED
 from tests.features.landing.checks.shop import PUSH, call, claim, finished, mend, run, work
 from tests.features.landing.forge.team import working
@@ -113,6 +114,12 @@ def test_a_fault_after_each_kind_of_write_doubles_nothing(forge, fault):
 
         return team.wait(is_found)
 
+    def approves_until_merged(key):
+        with suppress(CallFailed, NoAnswer, NotRunning):  # the node may be killed at any time
+            for row in team.waiting(key):
+                team.call("run.answer", handle=row["handle"], run_id=row["id"], text="yes")
+        return any(path.endswith("/merge") for path in struck)
+
     with working(forge) as team:
         key = "ENG-1"
         team.plans[key] = work("echo 1 > a.txt")
@@ -123,7 +130,7 @@ def test_a_fault_after_each_kind_of_write_doubles_nothing(forge, fault):
         forge.edit_issue("ada", pull["number"], body="A note of mine")
         surviving(lambda: len(struck) == 3)
         forge.status(pull["head"]["sha"], "success")
-        surviving(lambda: len(struck) == 4)
+        surviving(lambda: approves_until_merged(key))  # the node asks because of the edit
         team.restart()
         team.wait(lambda: team.work(key)["state"] == "merged")
         team.until_state(key, "done")
