@@ -129,6 +129,12 @@ def test_two_calls_of_one_attempt_need_approval(by):
     assert check((Approval("approval1", by=by, is_pair=True),))["effects"] == 2
 
 
+@pytest.mark.certifies(4548)
+def test_an_answer_comes_before_the_retry_of_the_turn_that_has_asked():
+    acts = [Act("fail", 5), Act("decide", 1, value="yes"), Act("crash", 3), Act("crash")]
+    assert check((Approval("approval1", 20, "handler"),), acts=acts)["effects"] == 1
+
+
 @pytest.mark.certifies(4545)
 def test_an_undo_waits_while_the_node_refuses_the_seats_turns():
     acts = [Act("pass_time", seconds=2), Act("block", seconds=60), Act("cancel")]
