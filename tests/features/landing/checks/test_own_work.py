@@ -170,7 +170,9 @@ def test_a_yes_holds_for_the_change_and_brings_back_no_other_item(shop):
     old = shop.say(key, "yes")["commit"]
     assert merged(shop, key) == ["a.txt"]
     assert old[:12] in shop.branch(key)["check"]["text"]
-    assert shop.git("data/workspaces/clones", f"git -C * for-each-ref --points-at {old}")
+    assert old in shop.git(
+        "data/workspaces/clones", "for one in *.git; do git -C $one for-each-ref; done"
+    )
 
 
 @pytest.mark.certifies(986)
