@@ -20,13 +20,22 @@ from crewlet.broker.coordination.store import Store
 from crewlet.broker.coordination.table import Row
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.events.ids import is_derived, is_named
+from crewlet.events.redaction import ERASED
 from crewlet.framework.erasure import ByEvents, TableIndex
 from crewlet.node.tasks import rows as task_rows
 from crewlet.storage.event_store.scope import Scope
 from crewlet.turns.attempt import STOPPED
 from crewlet.turns.context import event_of_log
 from crewlet.turns.durable.rows import STEPS, StepRow
-from crewlet.turns.ledger.store import TAKEN, WORKED, LedgerRow, ledger_key, message_of
+from crewlet.turns.ledger.store import (
+    TAKEN,
+    WORKED,
+    Ledger,
+    LedgerRow,
+    Result,
+    ledger_key,
+    message_of,
+)
 
 VENDOR_ID_PREFIX: Final = "message:"
 """The prefix of a ledger id that is a vendor's name for a message, and not an event's id."""
@@ -139,12 +148,19 @@ class WorkRows:
                 continue  # such as an early signal, which a task that stays may have
             # If the task's row names a conversation and the step names none, the task's row counts.
             # If the step names another one, it is left from an earlier task with the same id.
-            if (root := await self._root_of_task(row.task)) not in (None, row.root):
+            root = await self._root_of_task(row.task)
+            if root == "" and await self._is_erased(handle, row.task):
+                root = None  # a backup that ran beside the erasure has brought the steps back
+            if root not in (None, row.root):
                 return Work(handle, row.task, root=root) if row.root is None else None
             if row.root is not None:
                 return Work(handle, row.task, row.turn_id, row.root)
             unknown = Work(handle, row.task)
         return unknown
+
+    async def _is_erased(self, handle: str, task: str) -> bool:
+        row = await Ledger(self._store).with_result(handle, task)
+        return row is not None and row.result == Result(STOPPED, reason=ERASED)
 
     # -- the logs of questions. Any other log is found by its name. ----------------------
 

@@ -11,6 +11,7 @@ from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.backups import snapshots
 from crewlet.errors import NodeRefused
 from tests.broker.test_snapshots import running, stage
+from tests.node.erasure import traces
 from tests.turns.durable.shop import play
 
 pytestmark = pytest.mark.real
@@ -101,3 +102,45 @@ def test_a_backup_that_never_catches_up_says_so(tmp_path, monkeypatch):
         assert list(missing) == ["the tasks whose wait has just ended"]
 
     play(handler, back_up, "jetstream", tmp_path / "old", company=COMPANY)
+
+
+@pytest.mark.certifies(4481)
+def test_an_erasure_during_the_backup_can_be_repeated_after_the_restore(tmp_path, monkeypatch):
+    copy = snapshots._copy
+
+    async def echo(shop, turn):
+        if turn.task_ids in (("step",), ("waits",)):
+            await turn.step("echo", lambda key: turn.text)
+        if turn.task_ids == ("consult",):
+            await turn.consult("check", {"ops": turn.text})
+        if turn.task_ids == ("waits",):
+            await turn.wait("manager")
+        return turn.text
+
+    async def back_up(shop):
+        async def copy_and_erase(api, stream, *more):
+            copied = await copy(api, stream, *more)
+            if stream == names.AGENT:
+                assert (await shop.far.erase("dev", "ada")).state == "done"
+            return copied
+
+        await shop.far.request("dev", "Stays", id="other", conversation="bob")
+        for id in ("plain", "step", "consult"):
+            await shop.far.request("dev", traces.MARK, id=id, conversation="ada")
+        await shop.far.send("dev", traces.MARK, id="waits", conversation="ada")
+        await shop.waits("waits")
+        monkeypatch.setattr(snapshots, "_copy", copy_and_erase)
+        await stage(shop.far.broker, tmp_path / "new")
+
+    async def restore():
+        async with running(tmp_path / "new"):
+            pass
+
+    async def erase_again(shop):
+        assert (await shop.far.erase("dev", "ada")).state == "done"
+        assert not await traces.in_broker(shop.far.broker)
+        assert await shop.far.answer("dev", "other") == "Stays"
+
+    play(echo, back_up, "jetstream", tmp_path / "old", company=COMPANY)
+    asyncio.run(restore())
+    play(echo, erase_again, "jetstream", tmp_path / "new/stream", company=COMPANY)

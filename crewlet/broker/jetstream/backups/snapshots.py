@@ -66,12 +66,16 @@ class _LeftOut(NamedTuple):
 
 @dataclass
 class _Copy:
-    """A stream's file so far. It lacks the messages from the sequence `start` on."""
+    """A stream's file so far. It lacks the messages from the sequence `start` on.
+
+    `began_at` is the stream's last sequence when the copy began.
+    """
 
     stream: str
     path: Path
     never: tuple[str, ...]
     messages: int
+    began_at: int
     start: int
 
 
@@ -217,7 +221,8 @@ async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> _
         info = await api.call(f"STREAM.INFO.{stream}", {"subjects_filter": subject})
         if info["state"].pop("subjects", None):  # the server's snapshot can leave nothing out
             await _write(path, [Head(info["config"], info["state"], forget, by_message=True)])
-            copy = _Copy(stream, path, left_out.never, info["state"]["messages"], start=1)
+            state = info["state"]
+            copy = _Copy(stream, path, left_out.never, state["messages"], state["last_seq"], 1)
             await _copy_late(api, copy)
             return copy
     consumers = [name async for name in api.pages(f"CONSUMER.NAMES.{stream}", "consumers")]
@@ -246,7 +251,8 @@ async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> _
                 api.connection.send(message.reply)
         if status(message) not in ("", "204"):
             raise Unavailable(f"the snapshot of {stream} failed: {dict(message.headers)}")
-    copy = _Copy(stream, path, left_out.never, state["messages"], start=state["last_seq"] + 1)
+    last = state["last_seq"]
+    copy = _Copy(stream, path, left_out.never, state["messages"], last, start=last + 1)
     if config["max_msgs_per_subject"] > 0 or stream == names.AGENT:
         await _copy_late(api, copy)
     elif stream == names.EVENTS:  # an erasure may have replaced a pack meanwhile
@@ -294,7 +300,7 @@ async def _copy_late(api: Api, copy: _Copy, only: str = "") -> None:
             api.connection.send(subject, msgspec.json.encode(request), inbox)
             while len(late) < LATE_BATCH and not status(message := await _next(deliveries, stream)):
                 delivered += 1
-                late.append(_late_frame(message, delivered))
+                late.append(_late_frame(message, delivered, copy))
         await _write(copy.path, [one for one in late if not one.subject.startswith(omitted)])
         copy.start = late[-1].sequence + 1 if late else copy.start
         if status(message) in ("404", "408"):  # the server had no further message
@@ -308,7 +314,7 @@ async def _copy_late(api: Api, copy: _Copy, only: str = "") -> None:
     raise Unavailable(f"{stream} changes faster than it can be copied; try again later")
 
 
-def _late_frame(message: NatsMessage, number: int) -> Late:
+def _late_frame(message: NatsMessage, number: int, copy: _Copy) -> Late:
     """Return the frame for a delivery. Raises Unavailable unless it is delivery `number`."""
     receipt = receipts.read(message.reply)
     if receipt is None or receipt.turn != number:
@@ -316,6 +322,9 @@ def _late_frame(message: NatsMessage, number: int) -> Late:
     headers = {k: v for k, v in message.headers.items() if not k.startswith(_CONDITION_HEADERS)}
     if names.is_lease(message.subject):
         headers.setdefault(names.WRITTEN_AT, receipts.stored_at(message.reply).isoformat())
+    # A purge is no message, so the copy would keep an erased value beneath its replacement.
+    if copy.stream == OWNERSHIP and receipt.sequence > copy.began_at:
+        headers[names.ROLLUP] = "sub"
     return Late(receipt.sequence, message.subject, headers, message.data)
 
 
