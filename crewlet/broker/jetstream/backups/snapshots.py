@@ -39,7 +39,8 @@ WINDOW_BYTES: Final = 2**20
 LATE_BATCH: Final = 1000
 LATE_BYTES: Final = 16 * 2**20
 LATE_BATCHES: Final = 1000
-CATCH_UP_ROUNDS: Final = 20
+CATCH_UP_ROUNDS: Final = 300
+"""On a busy node, few rounds are without a change. The first such round is the last."""
 
 _WAITS: Final = tuple(names.bucket(names.log_of(one)) for one in (CHANNELS, RUNS))
 """The streams of what tasks wait for: their questions to colleagues, and their runs."""
