@@ -202,7 +202,8 @@ class RepositoryPoller:
 
     async def _advance(self, cursor: Cursor, now: float) -> None:
         """Move the cursor to OVERLAP_S before `now`, and forget the events before that."""
-        since = max(cursor.since, now - OVERLAP_S)
+        # Whole seconds, as in the request: a thread that is still listed must not be forgotten.
+        since = max(cursor.since, int(now - OVERLAP_S))
         done = {id: at for id, at in cursor.done.items() if at >= since}
         await self._save(Cursor(since, done, cursor.behind))
 
