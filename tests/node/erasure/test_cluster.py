@@ -1,5 +1,7 @@
 """An erasure on a cluster of three servers."""
 
+from functools import partial
+
 import pytest
 
 from crewlet.broker.jetstream.backups.snapshots import our_streams
@@ -37,7 +39,9 @@ def test_no_server_keeps_the_text_also_if_it_was_killed_as_the_erasure_began(tmp
         await lead_all_streams(desk, 0)
         desk.cluster.kill(2)  # no node is connected to it
         for handle in ("lead", "code"):
-            assert (await desk.node.erase(handle, "ada", within_s=200)).state == "done"
+            # A consumer's leader may have been on that server, and the call then says to try again.
+            erase = partial(desk.node.erase, handle, "ada", within_s=200)
+            assert (await answered(erase, within_s=240)).state == "done"
         await desk.cluster.recovered()
         for at in range(3):
             await lead_all_streams(desk, at)
