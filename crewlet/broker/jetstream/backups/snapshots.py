@@ -73,6 +73,7 @@ class _Copy:
     """
 
     stream: str
+    retention: str
     path: Path
     never: tuple[str, ...]
     messages: int
@@ -223,7 +224,9 @@ async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> _
         if info["state"].pop("subjects", None):  # the server's snapshot can leave nothing out
             await _write(path, [Head(info["config"], info["state"], forget, by_message=True)])
             state = info["state"]
-            copy = _Copy(stream, path, left_out.never, state["messages"], state["last_seq"], 1)
+            retention = info["config"]["retention"]
+            last = state["last_seq"]
+            copy = _Copy(stream, retention, path, left_out.never, state["messages"], last, start=1)
             await _copy_late(api, copy)
             return copy
     consumers = [name async for name in api.pages(f"CONSUMER.NAMES.{stream}", "consumers")]
@@ -253,7 +256,9 @@ async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> _
         if status(message) not in ("", "204"):
             raise Unavailable(f"the snapshot of {stream} failed: {dict(message.headers)}")
     last = state["last_seq"]
-    copy = _Copy(stream, path, left_out.never, state["messages"], last, start=last + 1)
+    copy = _Copy(
+        stream, config["retention"], path, left_out.never, state["messages"], last, last + 1
+    )
     if config["max_msgs_per_subject"] > 0 or stream == names.AGENT:
         await _copy_late(api, copy)
     elif stream == names.EVENTS:  # an erasure may have replaced a pack meanwhile
@@ -287,7 +292,8 @@ async def _copy_late(api: Api, copy: _Copy, only: str = "") -> None:
         "filter_subject": only,
         "ack_policy": "none",
         "mem_storage": True,
-        "num_replicas": 1,
+        # 0 means as many as the stream has, which a cluster demands for any other retention.
+        "num_replicas": 1 if copy.retention == "limits" else 0,
         "inactive_threshold": int(SILENCE_S) * SECOND,
     }
     await api.call(f"CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
