@@ -143,6 +143,7 @@ def _arguments_of_reads(shop, began, sent, dead):
         "work.history work.show workspace.branches": {"key": "ENG-2"},
         "workspace.consent workspace.parts_diff": {"key": "ENG-2"},
         "workspace.automerge_in": {"conversation": "tracker:ENG-2"},
+        "workspace.undo_preview": {"key": "ENG-1"},
         "workspace.diff": dev | {"of": "ENG-2"},
     }
     return {verb: args for verbs, args in table.items() for verb in verbs.split()}
