@@ -17,7 +17,6 @@ from crewlet.adapters.calls import ANSWERS
 from crewlet.adapters.endings import EMPTY
 from crewlet.adapters.inner_calls import InnerCalls
 from crewlet.adapters.meter import Meter
-from crewlet.adapters.parked_calls import ParkedCalls
 from crewlet.agents import prompt
 from crewlet.agents.builtin_tools import definition_of
 from crewlet.agents.calls.asked_calls import AskedCalls
@@ -46,10 +45,9 @@ INTERRUPTED: Final = (
 )
 NOT_YET: Final = "Not called yet: the turn waits."
 NOT_APPROVED_YET: Final = (
-    "Not called yet: an earlier task waits for a person's approval. When it goes on, a message "
-    "gives this call's result. Call again only if it is approved and no such message comes."
+    "Not called: an earlier task waits for a person's approval. "
+    "Make this call again when a message says that it is approved."
 )
-CALL_RESULT: Final = "This call has waited for a person, and now has its result. Do not repeat it:"
 STEP_DONE: Final = "That was one step of this turn. Now do your own part, as your instructions say."
 AFTER_MISTAKE: Final = "The run ended with this error, and now goes on."
 OTHER_CALLS: Final = "A call that the error does not explain may have taken effect."
@@ -115,7 +113,6 @@ class FrameworkRun:
         self._framework = framework
         self._log = session.log
         self._briefing = briefing
-        self._parked = ParkedCalls(session.log, turn.turn_id)
         self._postponed: set[str] = set()  # ids of the calls that got NOT_YET, which stay open
         self._audience = Audience(turn)
         self._untagged = untagged
@@ -141,11 +138,6 @@ class FrameworkRun:
                 text = NOT_APPROVED_YET if is_postponed else INTERRUPTED
                 await self._log.append(tool_message(call, text, failed=True))
         await self.inner_calls.tell()
-        for call in self._parked.own():  # another turn or step has closed them in the log
-            text = await self.call(call)
-            self.raise_if_halted()
-            made = prompt.as_data(f"{call.name} {call.arguments}\n{text}")
-            await self._log.append(hint(f"{CALL_RESULT}\n{made}"))
         await keep_system(self.session, self.instructions)
         await keep_tools(self.session, [definition_of(tool) for tool in self.tools])
         for message in news(self._log.messages, self._briefing.situation, self._briefing.now):
@@ -268,9 +260,7 @@ class FrameworkRun:
                 result = await self.session.call(call)
                 if isinstance(result, Parked):
                     await self.inner_calls.end(key, None)
-                    await self._parked.add(filter(self._calls_seat_tool, self._log.open_calls()))
                     raise Waits(result.run_id)
-                await self._parked.remove(call)
                 await self.inner_calls.end(key, result.text)
             except Exception as error:
                 self.halt = error

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from crewlet import Nak, Suspend
 from crewlet.adapters.adapter import Adapter
-from crewlet.adapters.run import CALL_RESULT
 from crewlet.agents.models.reply import Call
 from crewlet.errors import SeatBlocked
 from crewlet.turn import Parked
@@ -144,8 +143,6 @@ class Releaser(Adapter):
         own = f"{self._world.id} {self._amount} "
         while True:
             told = [it.text for it in run.history() if it.role == "tool" and own in it.calls[0].id]
-            if result := self._later_result(run):
-                told.append(result)
             if any("unknown" in text for text in told) and not self._world.sent[self._amount]:
                 self._world.wrong.append(f"{self._amount} is of unknown outcome before any answer")
             if told and (told[-1].startswith("receipt") or "not approve" in told[-1]):
@@ -154,17 +151,6 @@ class Releaser(Adapter):
             await run.answered("", [call], None)
             await run.call(call)
             run.raise_if_halted()
-
-    def _later_result(self, run) -> str:
-        """The result of the call that the node has just made in the model's place, or ''."""
-        arguments = json.dumps({"amount": self._amount})
-        this_turn = run.session.log.messages[run.session.log.turn_index :]
-        results = (
-            it["content"].partition(f"{RELEASE.name} {arguments}\n")[2]
-            for it in this_turn[-2:]
-            if (it.get("content") or "").startswith(CALL_RESULT)
-        )
-        return next(results, "")
 
     def ending_of(self, error):
         return None

@@ -6,7 +6,6 @@ import pytest
 
 from crewlet import Suspend
 from crewlet.adapters.adapter import Adapter
-from crewlet.adapters.run import CALL_RESULT
 from crewlet.agents.models.reply import Call
 from crewlet.agents.tools.toolbox import Toolbox
 from crewlet.turn import Parked
@@ -24,12 +23,12 @@ def board(monkeypatch):
     return board
 
 
-async def approve(shop, text="yes"):
-    """Answer each open request, and return their number."""
+async def approve(shop):
+    """Say yes to each open request, and return their number."""
     await asyncio.sleep(10)
     rows = [row for row in await shop.verb("run.ls") if row["state"] == "asking"]
     for row in rows:
-        await shop.verb("run.answer", handle="dev", run_id=row["run_id"], text=text)
+        await shop.verb("run.answer", handle="dev", run_id=row["run_id"], text="yes")
     await asyncio.sleep(10)
     return len(rows)
 
@@ -109,60 +108,5 @@ def test_an_undo_is_done_only_when_its_call_is_made(board, conversation):
         assert await approve(shop) == 0
         assert (await shop.reaches("a", "failed")).reason == "cancelled"
         assert len(board.effects) == 1
-
-    play(handler, test)
-
-
-class CallsOnce(Model):
-    """Chooses two calls, the first of which needs approval, and never repeats them."""
-
-    def __init__(self, shop):
-        super().__init__()
-        self.shop = shop
-
-    async def drive(self, run):
-        if run.turn.task_ids != ("a",):
-            return "Hello."
-        if not self.shop.keys["chosen"]:
-            self.shop.keys["chosen"].append(1)
-            await run.answered("", calls := [Call("1", "deploy", "{}"), COMMENT], None)
-            for call in calls:
-                await run.call(call)
-            run.raise_if_halted()
-        return "\n".join(one.text for one in run.history())
-
-
-COMMENT = Call("2", "comment", '{"text": "Done"}')
-
-
-@pytest.mark.certifies(4482)
-@pytest.mark.parametrize("verdict", ["yes", "too risky"])
-@pytest.mark.parametrize("other", ["agent", "code"])
-@pytest.mark.parametrize("in_step", [True, False])
-def test_an_agents_call_outlasts_another_turn_of_its_conversation(board, in_step, other, verdict):
-    async def handler(shop, turn):
-        async def agent(key):
-            return (await CallsOnce(shop)(turn)).answer
-
-        if turn.task_ids != ("a",) and other == "code":
-            return (await turn.call_tool("comment", {"text": "Hello"})).text
-        if turn.task_ids == ("a",) and not in_step:
-            return await CallsOnce(shop)(turn)
-        answer = await turn.step("agent", agent)
-        await turn.sleep("a further attempt", 1)
-        return answer
-
-    async def test(shop):
-        await shop.far.send("dev", "Deploy", id="a", conversation="ada")
-        await asyncio.sleep(10)
-        await shop.far.request("dev", "Hello", id="b", conversation="ada")
-        before = len(board.effects)
-        assert before == (other == "code")
-        assert await approve(shop, verdict) == 1
-        read = await shop.far.answer("dev", "a")
-        await shop.far.request("dev", "Hello", id="c", conversation="ada")
-        assert await approve(shop) == 0
-        assert len(board.effects) - 2 * before == 1 + (verdict == "yes")
-        assert read.count(CALL_RESULT) == 2
 
     play(handler, test)
