@@ -31,6 +31,7 @@ roles:
         cwd: company
         write: [comment]
         approve: [comment]
+        insiders: []
   - {name: Ops, handler: {command: [PYTHON, ops.py]}}
 """
 
