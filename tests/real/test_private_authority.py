@@ -17,6 +17,7 @@ from types import SimpleNamespace
 import pytest
 from websockets.asyncio.client import connect
 
+from actors.system import SystemClock
 from crewlet.agents.gateway.upstream import Upstream
 from crewlet.agents.models.model import PROBE, Model
 from crewlet.agents.processes.environment import child_environment
@@ -140,7 +141,7 @@ CLIENTS = {
     "any-llm": lambda url: model(url, "provider: deepseek, model: m"),
     "gateway": gateway,
     "tool server": tool_server,
-    "forge": lambda url: VendorApi("gitea", url, "t", open_client(url), None).get("/"),
+    "forge": lambda url: VendorApi("gitea", url, "t", open_client(url), SystemClock()).get("/"),
     "notice": lambda url: post_notice(Secret(url), {"text": "x"}, ""),
     "mattermost": lambda url: MattermostApi(url, Secret("t"), first_wait_s=0).me(),
     "slack": lambda url: SlackSocket(url, Secret("t"), None)._open(),
