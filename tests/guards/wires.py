@@ -50,6 +50,6 @@ def wired(monkeypatch, module, answer):
         wires.append(Wire(url))
         yield wires[-1]
 
-    monkeypatch.setattr(module, "connect", connect)
+    monkeypatch.setattr(module.websockets, "connect", connect)
     monkeypatch.setattr(network.Route, "transport", lambda *_: httpx2.MockTransport(answer))
     return wires
