@@ -60,7 +60,7 @@ class Server:
                 self.deliver(piece, f"piece.{number}")
             self.deliver(Status="204")
         state = {"last_seq": 2, "messages": 2, "subjects": {"login": 1}}
-        return {"config": {"max_msgs_per_subject": 1}, "state": state}
+        return {"config": {"max_msgs_per_subject": 1, "retention": "limits"}, "state": state}
 
     def send(self, subject, data=b"", inbox=""):
         if inbox:
