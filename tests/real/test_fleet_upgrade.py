@@ -109,6 +109,19 @@ class Fleet(Team):
         rows = self.call("events", type=type, last=200)
         return [one for one in rows if one["conversation_key"] == f"tracker:{key}"]
 
+    def waiting(self, key):
+        """On a cluster, 0.11.0 may fail to list its dead letters. Today's code must not."""
+
+        def answered():
+            try:
+                return [Team.waiting(self, key)]
+            except CallFailed:
+                if self._environment["PYTHONPATH"] == str(ROOT):
+                    raise
+            return None
+
+        return self.wait(answered)[0]
+
     def call_through(self, member):
         self.data = member.data
 
