@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.certifies(3253), pytest.mark.timeout(2400)]
 
 WITHIN_S = 300
 EXPECTED = re.compile(
-    r"\b(migration_(started|step|progress|finished)|waiting_for_migration"
+    r"\b(migration_(started|step|progress|finished)|waiting_for_migration|behaviour_changed"
     r"|broker_waits_for_its_cluster)\b"
 )
 """The progress of the migration, and the wait of members that all start together."""
