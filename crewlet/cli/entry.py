@@ -24,7 +24,8 @@ def main() -> NoReturn:
 
     allow_more_open_files()
     # Imports make many objects that stay. At the default of 700, each is scanned three times.
-    gc.set_threshold(200_000)
+    # A node's imports make over 200,000, and one scan of those takes 50 ms.
+    gc.set_threshold(500_000)
     if sys.argv[1:] == ["mcp"] and (path := os.environ.get(MCP_SOCKET)):
         from crewlet.cli.seats.mcp_pipe import pipe
 
