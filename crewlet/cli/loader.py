@@ -47,6 +47,7 @@ MODULE_OF: Final = {
     "token": "people.token",
     "tools": "seats.tools",
     "turn": "records.turn",
+    "up": "running.up",
     "usage": "records.usage",
     "webhook": "records.webhook",
     "work": "work.reads",
