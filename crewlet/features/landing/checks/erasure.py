@@ -14,7 +14,7 @@ from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.common.task_status import Kept
 from crewlet.common.wording import argument
 from crewlet.features.landing.checks.machine.landing import Landing, Post, Wake
-from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, conversation_key
 from crewlet.features.landing.checks.storage.landings import BY_BRANCH, BY_ITEM, MERGED, table_of
 from crewlet.framework.erasure import Eraser

@@ -27,7 +27,7 @@ from crewlet.features.landing.checks.erasure import LandingEraser
 from crewlet.features.landing.checks.git.runner import quoted_command, workspaces_of
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.landing import ENDED_STATES, Landing
-from crewlet.features.landing.checks.merging.controller import LandingController, LandingControllers
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.landing.checks.recording.recorder import consent_at_start
 from crewlet.features.landing.checks.storage.landings import LandingStore
@@ -55,6 +55,7 @@ from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.state_machine import Run
 
 if TYPE_CHECKING:
+    from crewlet.features.landing.checks.merging.controller import LandingController
     from crewlet.features.work.tracker.results import Detail
 
 DEFER_S: Final = 2.0

@@ -20,7 +20,7 @@ from crewlet.features.landing.checks.git.diff import Diff, PartsDiff, diff_of
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.evidence import Review, Work
 from crewlet.features.landing.checks.machine.inputs import Decided, Stale
-from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.people.views import (
     as_reported,
     delegated_work_on,

@@ -17,7 +17,7 @@ from crewlet.company import Company
 from crewlet.company.sections.forge import FORGES
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
-from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.forge.forges import (
     Forges,
     address_for,

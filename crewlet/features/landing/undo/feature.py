@@ -21,7 +21,7 @@ from crewlet.errors import SeatBlocked, StoreUnavailable
 from crewlet.features.approvals.feature import verdict_of_approver
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.verdict import one_line
-from crewlet.features.landing.checks.merging.controller import LandingController, LandingControllers
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.undo.results import UndoBegun, UndoPreview
 from crewlet.features.work.tracker.fields import MAX_REASON
 from crewlet.framework.domains.verbs import refused
@@ -30,6 +30,7 @@ from crewlet.framework.operation import ACT, Rows, Verbs, agent_of
 from crewlet.storage.statelog.refusals import LogRefusal
 
 if TYPE_CHECKING:
+    from crewlet.features.landing.checks.merging.controller import LandingController
     from crewlet.features.landing.undo.watch import RevertWatch
 
 SEARCH_EVERY_S: Final = 30.0

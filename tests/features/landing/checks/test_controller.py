@@ -14,7 +14,7 @@ from crewlet.features.landing.checks.consent.hints import has_other_requests
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import NEVER, Item
-from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.people import requests
 from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.landing.checks.storage.landings import LandingStore

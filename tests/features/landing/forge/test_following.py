@@ -10,7 +10,7 @@ from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.pull import Comparison, Pull
 from crewlet.features.landing.checks.machine.transitions import timestamped
 from crewlet.features.landing.checks.machine.verdict import CheckResult
-from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.merging.merger import settings_of
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from tests.features.landing.forge.github import BOT, PERMISSIONS

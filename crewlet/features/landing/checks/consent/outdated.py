@@ -10,7 +10,8 @@ from crewlet.features.landing.checks.lineage.reader import read_for_review
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.acts import digest_of_acts
 from crewlet.features.landing.checks.machine.landing import ENDED_STATES, Landing
-from crewlet.features.landing.checks.merging.controller import LandingController, LandingControllers
+from crewlet.features.landing.checks.merging.controller import LandingController
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.framework.feature import Host

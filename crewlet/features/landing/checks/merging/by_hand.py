@@ -5,7 +5,7 @@ forge reports the merge itself.
 """
 
 from contextlib import suppress
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -17,9 +17,11 @@ from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.landing import PAUSED, Landing
 from crewlet.features.landing.checks.machine.verdict import CheckResult
-from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.branch import MergeRecord
+
+if TYPE_CHECKING:
+    from crewlet.features.landing.checks.merging.controller import LandingController
 
 _WAITING: Final = ("waiting", "declined", "reviewing")
 

@@ -6,7 +6,6 @@ never overlap.
 """
 
 import asyncio
-from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -23,7 +22,7 @@ from crewlet.features.landing.checks.machine import rules
 from crewlet.features.landing.checks.machine.inputs import Input, Reassigned, Stale
 from crewlet.features.landing.checks.machine.landing import NEVER, Landing, new_landing
 from crewlet.features.landing.checks.machine.transitions import timestamped
-from crewlet.features.landing.checks.merging.base_lock import BaseLock, BaseLocks
+from crewlet.features.landing.checks.merging.base_lock import BaseLocks
 from crewlet.features.landing.checks.merging.effects import carry_out
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
@@ -183,40 +182,7 @@ class LandingController:
         await self.store.unlist(self.seat, id)
 
 
-class LandingControllers:
-    """A node's controller for each seat."""
-
-    def __init__(self, host: Host) -> None:
-        self._host = host
-        self.before_use: Prepare = partial(asyncio.sleep, 0)
-        """A later feature may set it, to prepare the stored landings."""
-        self._bases: BaseLocks = defaultdict(BaseLock)
-        self._controllers: dict[str, LandingController] = {}
-
-    def all(self) -> list[LandingController]:
-        return list(self._controllers.values())
-
-    def of(self, seat: str, fence: Fence | None) -> LandingController:
-        """Return the seat's controller for this lease. One for an older lease is not remembered."""
-        known = self._controllers.get(seat)
-        if known is not None and known.fence == fence:
-            return known
-        controller = LandingController(self._host, seat, fence, self._bases, self.before_use)
-        if known is None or _revision(known.fence) < _revision(fence):
-            self._controllers[seat] = controller
-        return controller
-
-    def latest(self, seat: str) -> LandingController | None:
-        """Return the seat's controller, or None if this node does not have the seat."""
-        is_here = self._host.fleet.owner_of(seat) == self._host.node_id
-        return self._controllers.get(seat) if is_here else None
-
-
 def is_in_turn(controller: LandingController, landing: Landing) -> bool:
     """Whether a turn is running that may change or claim this branch."""
     turns = controller.host.turns.all_of(landing.seat)
     return any(turn.conversation in landing.conversations for turn in turns)
-
-
-def _revision(fence: Fence | None) -> int:
-    return 0 if fence is None else fence.revision

@@ -20,7 +20,7 @@ from crewlet.features.landing.checks.machine.inputs import MovedBackInTurn, Stal
 from crewlet.features.landing.checks.machine.landing import Move
 from crewlet.features.landing.checks.machine.verdict import NO_ITEM, CheckNote
 from crewlet.features.landing.checks.merging.by_hand import is_merged_or_deleted
-from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.people.items import CLOSED, assigner_of, is_work_of, may_reopen
 from crewlet.features.landing.checks.people.views import work_of
 from crewlet.features.landing.checks.storage.landings import LandingStore

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.upgrade.step import PENDING
 from crewlet.framework.feature import Host, Parts
 

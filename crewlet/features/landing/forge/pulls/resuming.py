@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.pull_inputs import Reopened
-from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.tracker import ForgeTracker
