@@ -6,7 +6,13 @@ from importlib.util import find_spec
 
 import pytest
 
-UNUSED = ("httpx2", "markdown_it", "websockets.client")
+UNUSED = (
+    "httpx2",
+    "markdown_it",
+    "websockets.client",
+    "uvicorn",
+    "crewlet.features.landing.checks.merging.controller",
+)
 PROGRAM = """
 import asyncio, sys
 from pathlib import Path

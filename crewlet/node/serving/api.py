@@ -17,13 +17,13 @@ from crewlet.node.webhooks.http_ports import LINK_S, DashboardPort
 from crewlet.web.api.authenticator import Authenticator
 from crewlet.web.api.origins import Origins
 from crewlet.web.api.tokens import Role
-from crewlet.web.server import Application
 
 if TYPE_CHECKING:
     from crewlet.web.api.guard import Login
     from crewlet.web.api.verb_runner import VerbRunner
     from crewlet.web.artifacts.site import ArtifactSite
     from crewlet.web.live.tabs import Tab
+    from crewlet.web.server import Application
 
 log = structlog.get_logger(__name__)
 

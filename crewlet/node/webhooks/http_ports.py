@@ -1,18 +1,21 @@
-"""A node's two HTTP ports, for webhooks and for the dashboard, and their addresses."""
+"""A node's two HTTP ports, for webhooks and for the dashboard, and their addresses.
+
+A port imports its server when it opens, because that is slow and an embedded node may open none.
+"""
 
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from actors.admin import Refused
 from crewlet.company import NodeSettings
 from crewlet.company.node_file import DASHBOARD_PORT, DashboardSettings
 from crewlet.framework.people import lower
-from crewlet.web import WebServer
 from crewlet.web.api.origins import WILDCARDS
 from crewlet.web.api.tokens import UNBOUND, Grant, Holder, Role, Tokens
-from crewlet.web.kept_port import start_on_kept_port
-from crewlet.web.server import Application
+
+if TYPE_CHECKING:
+    from crewlet.web.server import Application, WebServer
 
 LINK_S: Final = 60.0
 """How long a login link is valid by default."""
@@ -24,18 +27,22 @@ class WebhookPort:
 
     def __init__(self, settings: NodeSettings) -> None:
         self._settings = settings.api
-        self._server = WebServer()
+        self._server: WebServer | None = None
 
     @property
     def url(self) -> str:
         """The base URL; empty while the port is closed."""
-        return _url(self._settings.host, self._server.port)
+        return _url(self._settings.host, self._server)
 
     async def open(self, app: Application) -> None:
+        from crewlet.web.server import WebServer
+
+        self._server = WebServer()
         await self._server.start(app, self._settings.host, self._settings.port)
 
     async def close(self) -> None:
-        await self._server.stop()
+        if self._server:
+            await self._server.stop()
 
 
 class DashboardPort:
@@ -44,12 +51,12 @@ class DashboardPort:
     def __init__(self, settings: NodeSettings) -> None:
         self.settings = settings.dashboard or DashboardSettings(enabled=False)
         self._node_id = settings.node.id
-        self._server = WebServer(sockets=True, port_setting="as `dashboard.port` in the node file")
+        self._server: WebServer | None = None
 
     @property
     def url(self) -> str:
         """The dashboard's address; empty while the port is closed."""
-        own = _url(WILDCARDS.get(self.settings.host, self.settings.host), self._server.port)
+        own = _url(WILDCARDS.get(self.settings.host, self.settings.host), self._server)
         return own and (self.settings.url.rstrip("/") or own)
 
     @property
@@ -93,13 +100,19 @@ class DashboardPort:
         A browser keeps unsent drafts per origin, so another port would hide them. Raises
         NodeRefused if a port that the settings name is taken.
         """
+        from crewlet.web.kept_port import start_on_kept_port
+        from crewlet.web.server import WebServer
+
+        self._server = WebServer(sockets=True, port_setting="as `dashboard.port` in the node file")
         host, port = self.settings.host, self.settings.port
         file = data and data / PORT_FILE
         await start_on_kept_port(self._server, app, host, port, DASHBOARD_PORT, file)
 
     async def close(self) -> None:
-        await self._server.stop()
+        if self._server:
+            await self._server.stop()
 
 
-def _url(host: str, port: int) -> str:
+def _url(host: str, server: WebServer | None) -> str:
+    port = server.port if server else 0
     return f"http://{f'[{host}]' if ':' in host else host}:{port}" if port else ""
