@@ -131,8 +131,8 @@ PARTS = {
     "oidc-provider": Part(pip, "oidc-provider-mock==0.3.4 authlib<1.7"),
     "frameworks": Part(
         pip,
-        "pydantic-ai-slim[openai]==2.82.0 langgraph==1.3.6 langchain==1.7.1 "
-        "langchain-openai==1.8.11 openai-agents==0.28.0",
+        "pydantic-ai-slim[openai]==2.86.0 langgraph==1.3.7 langchain==1.7.2 "
+        "langchain-openai==1.8.11 openai-agents==0.32.0",
     ),
     "orms": Part(pip, "django==5.2.20 sqlalchemy==2.1.10 psycopg[binary]==3.3.11"),
     "postgresql": Part(conda, "postgresql=17"),
