@@ -6,10 +6,12 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
+from actors.admin import Refused
 from actors.fleet.lease import Fenced
 from actors.system import run_virtual
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import StoreUnavailable
+from crewlet.features.landing.checks.consent import outdated
 from crewlet.features.landing.checks.consent.hints import has_other_requests
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.acts import Act
@@ -17,6 +19,7 @@ from crewlet.features.landing.checks.machine.landing import NEVER, Item
 from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.people import requests
 from crewlet.features.landing.checks.people.holds import HoldFinder
+from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.outbound.poster import Poster, Receipt
 from crewlet.features.supervision.report import reader
@@ -72,6 +75,22 @@ def test_a_yes_puts_nothing_into_the_mailbox():
         assert await team.first.ask("inbox.peek", handle="dev") == []
         assert team.first.node.parts.runs.of("dev") == []
 
+    in_shop(test)
+
+
+def test_the_node_forgets_the_oldest_quotes_of_a_yes_that_was_not_repeated(monkeypatch):
+    async def test(team):
+        landing, controller = await offer(team), controller_of(team)
+        words = Act(effect="words", by="bob", at=controller.host.clock.now(), text="Wait")
+        await controller.host.use(Recorder).record_on_item(landing.items[0].id, words)
+        yes = partial(outdated.show_objections_or_refuse, controller, landing, run_id="", shown="")
+        for by in ("ada", "cy", "di", "ada"):
+            with pytest.raises(Refused, match="Wait"):
+                await yes(by=by)
+            assert len(controller.quoted_to) <= 2
+        await yes(by="ada")
+
+    monkeypatch.setattr(outdated, "MAX_QUOTED_TO", 2, raising=False)
     in_shop(test)
 
 

@@ -4,6 +4,8 @@ Ada sees a request, Bob comments "Wait", and Ada then approves it. Her approval 
 is shown Bob's comment, and the id of a new request that quotes it.
 """
 
+from typing import Final
+
 from actors.admin import Refused
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import read_for_review
@@ -15,6 +17,9 @@ from crewlet.features.landing.checks.merging.controllers import LandingControlle
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.framework.feature import Host
+
+MAX_QUOTED_TO: Final = 200
+"""How many refused approvals a seat remembers the quotes of. An older one is refused once more."""
 
 
 async def current_request(
@@ -74,6 +79,8 @@ async def show_objections_or_refuse(
         unquoted = needed - {one.id for one in landing.quoted_objections or () if not one.is_cut}
         if run_id in landing.outdated_requests or (unseen and not run_id) or unquoted:
             controller.quoted_to[landing.id, giver] = needed - unquoted
+            if len(controller.quoted_to) > MAX_QUOTED_TO:
+                del controller.quoted_to[next(iter(controller.quoted_to))]
             is_replaced = run_id in landing.outdated_requests
             raise Refused("outdated", sentences.not_shown(landing, run_id if is_replaced else ""))
         read = tuple(one.id for one in consent.objections)
