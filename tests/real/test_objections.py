@@ -93,10 +93,13 @@ class Reviewing:
 
 
 @pytest.mark.certifies(1314, 1534)
-def test_words_in_each_place_end_an_approval_and_the_next_merges(forge, browser):
+@pytest.mark.parametrize("with_edits", [False, True])
+def test_words_in_each_place_end_an_approval_and_the_next_merges(forge, browser, with_edits):
     with working(forge, env={"FORGE_OVERLAP_S": "6"}) as team:
         one = Reviewing(team, browser)
         for way, act in IN_WORDS.items():
+            if way.startswith("edited") and not with_edits:
+                continue
             text = f"{STOP} ({way})"
             one.approve()
             act(one.pages, text)
@@ -106,7 +109,14 @@ def test_words_in_each_place_end_an_approval_and_the_next_merges(forge, browser)
             assert one.is_stopped_by(text), way
             copies = [said for said in team.comments(one.key) if "crewlet refuse" not in said]
             assert str(copies).count(text) == 1, way  # the requests quote it too
-        one.merge()
+        if not with_edits:
+            one.merge()
+            return
+        one.approve()  # Gitea names no editor, so her review does not end the edits
+        assert one.is_stopped(lambda: team.waiting(one.key))
+        next_second(team)
+        forge.comment("ada", one.pull, "crewlet approve")
+        team.wait(lambda: one.is_merged)
 
 
 @pytest.mark.certifies(1534)

@@ -305,7 +305,7 @@ class Moves:
         on = self.pick("pull", "pull", "issue") if self._world.forge.open_pull(key) else "issue"
         own = {APPROVE: 3, AUTOMERGE: 3, "crewlet refuse": 1, THANKS: 1, self.words(): 4}
         own |= {f"{self.words()}\n{AUTOMERGE}": 1, PRAISE + self.words(): 1}
-        steps = {"post": 6, "review": 3, "describe": 1, "delete_post": 2}
+        steps = {"post": 6, "review": 3, "describe": 1, "delete_post": 2, "edit_post": 2}
         steps |= {"open_issue": 1, "post_on_other": 1, "post_while_closed": 1, "edit_other": 1}
         match step := self.weighted(steps):
             case "post":
@@ -320,6 +320,8 @@ class Moves:
                 self._play(step, self.pick("ada", "bob"), key, self.item(), text, field)
             case "open_issue" | "post_while_closed":
                 self._play(step, self.pick("ada", "bob"), key, self.words())
+            case "edit_post":
+                self._play(step, self.pick("ada", "bob"), self.words())
             case "post_on_other":
                 self._play(step, by, key, self.item(but=key), self.pick(LOG, self.words()))
             case _:

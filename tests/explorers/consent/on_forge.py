@@ -106,6 +106,17 @@ class PeopleOnForge(People):
             self.history.act(by, "words", key, text)
             self.wait(READ_WITHIN_S)
 
+    def edit_post(self, by, text):
+        """A person writes over the latest comment. If it was a yes, it is one no more."""
+        if self._posts:
+            _, number, id, acts = self._posts.pop()
+            self.world.forge.api(by, "PATCH", f"issues/comments/{id}", body=text)
+            self.history.take_back(acts)
+            for key in self.history.items:
+                if number in (self._issues.get(key), self.world.forge.open_pull(key)):
+                    self.history.act(by, "words", key, text, certain=self.history.is_open(key))
+        self._wait_unread()
+
     def delete_post(self):
         """The author of the latest comment deletes it. If it was a yes, it is one no more."""
         if self._posts:

@@ -43,6 +43,8 @@ from crewlet.turns.runs.state_machine import Run
 
 MAX_REMEMBERED_POSTS: Final = 100
 """The most copied posts, and the most uncopied objections, that an item's link remembers."""
+MAX_QUOTED_EDIT_BYTES: Final = 1000
+"""The longest edit that an item's link has itself. Only `crewlet review` shows a longer one."""
 TOO_EARLY: Final = (
     "The yes of `{login}` came before the request that is open now, so it does not answer it. "
     f"If it still holds, comment `{APPROVE}`."
@@ -86,7 +88,14 @@ class PostCopier:
             await self._record_uncopied(hidden=text)
             await self._reject_void_automerge(text, is_stale=False)
 
-    async def copy_post(self, op_id: str, timing: Timing) -> None:
+    async def record_edit(self, text: str) -> None:
+        """Store a new wording as its editor's. The item gets its copy in another name."""
+        is_short = len(text.encode(errors="replace")) <= MAX_QUOTED_EDIT_BYTES
+        await self._record_uncopied(text if is_short else "", text)
+
+    async def copy_post(
+        self, op_id: str, timing: Timing, *, has_other_editor: bool = False
+    ) -> None:
         """Copy a post by someone who may push or has a role.
 
         A `crewlet approve` in it does not count if it is an edit, was read too late (`timing`), or
@@ -119,7 +128,8 @@ class PostCopier:
             or is_stale
             or (bool(newer_requests) and not await self._was_commit_visible())
         )
-        is_void |= await self._reject_void_automerge(text, is_stale=is_stale)
+        needs_yes = has_other_editor and parsed.meaning != "courtesy"
+        is_void |= await self._reject_void_automerge(text, is_stale=is_stale, needs_yes=needs_yes)
         await self._store_pending_copy()
         if not (is_void or self._by.guest) and (parsed.meaning == "go-ahead" or parsed.automerge):
             await self._remember_approval(is_automerge=parsed.automerge)
@@ -142,13 +152,20 @@ class PostCopier:
         by = replace(self._by, guest=True)
         await self._write(within(text, issues.MAX_BODY_BYTES), text, by, op_id, set())
 
-    async def _reject_void_automerge(self, text: str, *, is_stale: bool) -> bool:
+    async def _reject_void_automerge(
+        self, text: str, *, is_stale: bool, needs_yes: bool = False
+    ) -> bool:
         """If the post has a `crewlet automerge` that cannot count, reply why and return True."""
         texts = (text, fields.text(post_of(self._event), "body"))
         if not any(sets_automerge(one, self._names, self._item.key) for one in texts):
             return False
         if self._by.guest:
             why = "only an approver can set it"
+        elif needs_yes:  # a new `automerge` would not end the other editor's words
+            why = (
+                "an edit cannot set it, and another person may have made this one. "
+                f"When the node asks, comment `{APPROVE}`"
+            )
         elif self._is_edit:
             why = "an edit cannot set it, so write a new comment"
         elif is_stale:
@@ -210,14 +227,14 @@ class PostCopier:
         content = text or within(hidden, issues.MAX_COMMENT_BYTES)
         may_object = content and read_comment(content, self._names).meaning != "courtesy"
         effect: Effect = "yes" if is_approval else "words" if may_object else "courtesy"
-        is_cut = effect == "words" and bool(hidden)
+        keeps_text = effect == "words" and bool(hidden)
         post = Act(
             effect=effect,
             by=self._by.name,
             at=self._written_at,
             text=text,
-            is_cut=is_cut,
-            text_key=await self._store_whole_text(hidden) if is_cut else "",
+            is_cut=keeps_text and hidden != text,
+            text_key=await self._store_whole_text(hidden) if keeps_text else "",
             thread=self._copy.number,
             read_at=self._host.clock.now(),
             review=self._copy.review,

@@ -20,7 +20,7 @@ _BARE_DISMISSAL: Final = "An approval was dismissed."
 
 _OUTDATED_WITHIN_S: Final = 60.0
 
-_DETAILS: Final = ("event", "label", "assignee", "rename", "new_title")
+_DETAILS: Final = ("event", "label", "assignee", "rename", "old_title", "new_title")
 
 
 def of_github(pull: Payload, timeline: Sequence[Payload]) -> Iterator[Delivery]:

@@ -153,7 +153,11 @@ class GitHub:
         id = next(self._ids)
         self.issues[number]["updated_at"] = self._time()
         url = f"{self.issues[number]['html_url']}#post-{id}"
-        return {"id": id, "user": user(by), "body": body, "html_url": url}
+        return {"id": id, "node_id": f"C_{id}", "user": user(by), "body": body, "html_url": url}
+
+    def _note_edit(self, by, post):
+        first = [(post["user"]["login"], post.get("created_at") or post["submitted_at"])]
+        self.edits.setdefault(post["node_id"], first).insert(0, (by, self._time()))
 
     def _dates(self):
         return {"created_at": self._time(), "updated_at": self._time()}
@@ -300,6 +304,7 @@ class GitHub:
     def edit_comment(self, call, id):
         for number, timeline in self.timelines.items():
             for one in (one for one in timeline if one.get("id") == id):
+                self._note_edit(call.by, one)
                 one["body"] = call.body["body"]
                 one["updated_at"] = self.issues[number]["updated_at"] = self._time()
                 return _without(one, "event", "actor")
@@ -409,6 +414,7 @@ class GitHub:
         """The reference promises no time of the edit, and no change of the pull request's.
 
         Recorded timelines do have such a time, as with `dates_review_edits`."""
+        self._note_edit(call.by, _with_id(self.reviews[number], id))
         if self.dates_review_edits:
             _with_id(self.timelines[number], id)["updated_at"] = self._time()
         for one in (*self.timelines[number], *self.reviews[number]):
@@ -437,6 +443,7 @@ class GitHub:
     @route("PATCH", "pulls/comments/{comment_id}", "Pull requests")
     def edit_line(self, call, id):
         line = _with_id((one for lines in self.lines.values() for one in lines), id)
+        self._note_edit(call.by, line)
         line |= {"body": call.body["body"], "updated_at": self._time()}
         return line
 

@@ -43,13 +43,20 @@ def last_edit(server, by, owner, name, number):
 def content_edits(server, by, owner, name, number, of="pullRequest"):
     """After its first edit, a text's history also has its original. An app has no `[bot]` here."""
     need(server, "Issues" if of == "issue" else "Pull requests")
+    return {"repository": {of: _edits(server, number)}}
+
+
+def post_edits(server, by, id):
+    return {"node": _edits(server, id)}
+
+
+def _edits(server, of):
     nodes = []
-    for login, at in server.edits.get(number, ()):
+    for login, at in server.edits.get(of, ()):
         kind = "Bot" if login.endswith("[bot]") else "User"
         editor = {"__typename": kind, "login": login.removesuffix("[bot]")}
         nodes.append({"editedAt": at, "editor": editor})
-    edits = {"totalCount": len(nodes), "nodes": nodes[:100]}
-    return {"repository": {of: {"userContentEdits": edits}}}
+    return {"userContentEdits": {"totalCount": len(nodes), "nodes": nodes[:100]}}
 
 
 def place_in_queue(server, by, owner, name, number):
@@ -77,6 +84,7 @@ EDITS = "userContentEdits(first: 100) { totalCount nodes { editedAt editor { __t
 OPERATIONS = {
     OF_NUMBER % ("pullRequest", EDITS): content_edits,
     OF_NUMBER % ("issue", EDITS): partial(content_edits, of="issue"),
+    "query($id: ID!) { node(id: $id) { ... on Comment { " + EDITS + " } } }": post_edits,
     OF_NUMBER % ("issue", "lastEditedAt"): last_edit,
     OF_NUMBER % ("pullRequest", "id state isInMergeQueue"): place_in_queue,
     "mutation($id: ID!) { dequeuePullRequest(input: {id: $id}) { clientMutationId } }": dequeue,

@@ -58,12 +58,18 @@ def keys_of(text: str, company: Company, *, is_yes: bool = False) -> dict[str, b
 
 
 async def record_on_named(
-    host: Host, keys: Mapping[str, bool], act: Act, text: str = "", *, once: bool = False
+    host: Host,
+    keys: Mapping[str, bool],
+    act: Act,
+    text: str = "",
+    *,
+    once: bool = False,
+    by_anyone: bool = False,
 ) -> None:
     """Store the act on each open item among `keys`. Raises LogRefusal and StoreUnavailable.
 
     `text` is the whole text of a post on a forge. With `once`, an item that has this person's act
-    with this text from this thread gets no second one.
+    with this text from this thread gets no second one. With `by_anyone`, any person's will do.
     """
     recorder = host.find(Recorder)
     for index, (key, is_no) in enumerate(keys.items()):
@@ -72,8 +78,8 @@ async def record_on_named(
         if recorder and item and item.state not in ("done", "dropped"):
             text_key = text and await keep_text(host.store, item.id, Text(item.key, text))
             row = await ON_ITEMS.get(host.store, key_of(item.id)) if once else None
-            known = {(one.by, one.thread, one.text_key) for one in row.acts} if row else set()
-            if text_key and (act.by, act.thread, text_key) in known:
+            known = (one for one in (row.acts if row else ()) if by_anyone or one.by == act.by)
+            if text_key and (act.thread, text_key) in {(one.thread, one.text_key) for one in known}:
                 continue
             # "words" is the effect of an ordinary comment. It voids an earlier approval too.
             mention = replace(act, effect="no" if is_no else "words", operation=MENTION)

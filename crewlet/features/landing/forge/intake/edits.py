@@ -5,7 +5,6 @@ edited or deleted. Each may take an approval back, so each counts as an objectio
 """
 
 from contextlib import suppress
-from typing import Final
 
 from msgspec.structs import replace
 
@@ -13,7 +12,7 @@ from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.landing.forge import acts, issues
 from crewlet.features.landing.forge.intake.filing import author_of
-from crewlet.features.landing.forge.intake.poll_context import PollContext
+from crewlet.features.landing.forge.intake.poll_context import UNNAMED, PollContext
 from crewlet.features.landing.forge.links import ApprovalComment, ForgeLink
 from crewlet.features.landing.forge.posts import PostDigest, digests_of
 from crewlet.features.landing.polling.deliveries import Delivery, seconds
@@ -23,9 +22,6 @@ from crewlet.features.work.tracker.results import Detail
 from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 from crewlet.storage.statelog.domain import Rejected
-
-UNNAMED: Final = "(someone)"
-"""Stands for an editor whom the forge does not name. No account can have this login."""
 
 
 class EditFinder:
@@ -49,7 +45,8 @@ class EditFinder:
         """Copy the issue's new text, if its author has write access to the repository.
 
         Only the author and people with write access can edit an issue, so with such an author the
-        editor is sure to have write access too. If the forge names no editor, it is the author.
+        editor is sure to have write access too. If the forge names no editor, the copy is in the
+        author's name, and a new text also counts as anyone's.
         """
         context = self._context
         # Read the issue again: the poll's copy may be older than the digest stored in `link`.
@@ -66,12 +63,26 @@ class EditFinder:
             )
             renamers = acts.renamers_among(self._thread.history, since)
             earlier += [one for one in renamers.items() if one[0] != editor]
+            edit = self._edit(digest, editor, seconds(issue, "updated_at"))
+            if edits is None and not self._is_only_renamed(issue, link.issue_digest):
+                earlier.append((UNNAMED, edit.at))
+            text, url = issues.edit_of(issue), fields.short(issue, "html_url")
+            keys = context.keys_by(editor, text)
             for login, at in earlier:  # the last editor's `automerge` must not end their words
                 note = self._edit(digest, login, at)
-                await self._copy_edit(note, "The issue was edited.", is_collaborator=False)
-            edit = self._edit(digest, editor, seconds(issue, "updated_at"))
-            await self._copy_edit(edit, issues.edit_of(issue), is_collaborator=True)
+                await context.record_edit(note, self._item, keys, text, url)
+            await self._copy_edit(edit, text, is_collaborator=True)
         await context.links.change(self._item.id, lambda link: replace(link, issue_digest=digest))
+
+    def _is_only_renamed(self, issue: Payload, known: str) -> bool:
+        """Whether the issue has the `known` digest under one of its former titles."""
+        titles = {
+            fields.text(one.payload, "rename", "from") or fields.text(one.payload, "old_title")
+            for one in self._thread.history
+        }
+        return any(
+            issues.digest_of_issue({**issue, "title": one}) == known for one in titles - {""}
+        )
 
     async def _copy_description_edit(self, known: PostDigest) -> None:
         """Copy the pull request's new description, unless only apps have edited it."""

@@ -177,6 +177,8 @@ class IssueFiler:
             for one in quoted:
                 if read_comment(fields.text(post_of(one), "body")).meaning == "no":
                     await self._context.record(one, {item.key: True})
+                    if not self._people.author(sender_of(one)).guest:
+                        await self._context.record_editors(one, keys={item.key: True})
             await self._link(event, item, issue, is_by_stranger=is_by_stranger)
             await self._warn_of_early_automerge(
                 event, comments if is_by_stranger else [issue, *comments]
@@ -283,6 +285,7 @@ class IssueFiler:
         )
         # The quote is in the reopener's name. Their `automerge` must not end a colleague's words.
         for one in quoted:
+            await self._context.record_editors(one, item)
             if sender_of(one) != sender_of(event):
                 await (await self._context.copier_for(one, item)).record_without_copy()
         comment = issues.discussion([*map(post_of, quoted)], omitted)

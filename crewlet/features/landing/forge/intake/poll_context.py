@@ -2,9 +2,12 @@
 
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
+from typing import Final
+
+from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.recording.mentions import record_on_named
+from crewlet.features.landing.checks.recording.mentions import keys_of, record_on_named
 from crewlet.features.landing.forge import issues, missing_roles
 from crewlet.features.landing.forge.ages import AgeRules
 from crewlet.features.landing.forge.copying import PostCopier, number_of, sender_of
@@ -19,6 +22,9 @@ from crewlet.features.landing.polling.deliveries import Delivery
 from crewlet.features.landing.polling.poller import RepositoryPoller
 from crewlet.features.work.tracker.results import Detail
 from crewlet.sources import fields
+
+UNNAMED: Final = "(someone)"
+"""Stands for an editor whom the forge does not name. No account can have this login."""
 
 
 class PollContext:
@@ -82,7 +88,8 @@ class PollContext:
         self, post: Delivery, keys: Mapping[str, bool], text: str, url: str, *, once: bool = False
     ) -> None:
         """Like `record`, for the `text` at `url`. See `record_on_named` for `once`."""
-        if keys and not (by := self.people.author(sender_of(post))).guest:
+        by, is_unnamed = self.people.author(sender_of(post)), sender_of(post) == UNNAMED
+        if keys and (is_unnamed or not by.guest):
             act = Act(
                 effect="words",
                 by=by.name,
@@ -91,7 +98,41 @@ class PollContext:
                 is_cut=True,
                 thread=number_of(post),
             )
-            await record_on_named(self.host, keys, act, text, once=once)
+            await record_on_named(self.host, keys, act, text, once=once, by_anyone=is_unnamed)
+
+    async def record_editors(
+        self, post: Delivery, item: Detail | None = None, keys: Mapping[str, bool] | None = None
+    ) -> bool:
+        """If others may have edited the post, store it as their words too, and return True.
+
+        Ada's `automerge` ends her own words, and must not end a "stop" that Bob has edited into her
+        comment. `item` is the thread's item. `keys` replace those that the post names.
+        """
+        if post.payload["action"] != "edited":
+            return False
+        author, text = sender_of(post), issues.whole_text_of(post_of(post))
+        keys = keys or self.keys_by(author, text)
+        if not (text and (item or keys)):
+            return False
+        edits = await self.forge.post_edits(post_of(post))
+        editors = [UNNAMED] if edits is None else sorted(edits.keys() - {author})
+        url = fields.short(post_of(post), "html_url")
+        for login in editors:
+            await self.record_edit(sent_by(login, post), item, keys, text, url)
+        return bool(editors)
+
+    async def record_edit(
+        self, edit: Delivery, item: Detail | None, keys: Mapping[str, bool], text: str, url: str
+    ) -> None:
+        """Store a new wording as the words of the edit's sender, on `item` and on `keys`."""
+        if item is not None:
+            await (await self.copier_for(edit, item)).record_edit(text)
+            keys = {key: is_no for key, is_no in keys.items() if key != item.key}
+        await self.record_text(edit, keys, text, url)
+
+    def keys_by(self, author: str, text: str) -> dict[str, bool]:
+        """Like `keys_of`, but a guest's text has none: they could edit it unnamed."""
+        return {} if self.people.author(author).guest else keys_of(text, self.company)
 
     async def check_collaborator(self, one: Delivery) -> bool:
         """Whether the sender may push or has a role. If that is unknown, tell an approver."""
@@ -116,3 +157,7 @@ class PollContext:
         created = "" if is_edit else fields.moment(one.payload, "comment", "created_at")
         at = datetime.fromisoformat(created) if created else datetime.fromtimestamp(one.at, UTC)
         return self.tracker.op_id(at, one.id)
+
+
+def sent_by(login: str, one: Delivery) -> Delivery:
+    return replace(one, payload={**one.payload, "sender": {"login": login}})

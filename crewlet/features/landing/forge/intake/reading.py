@@ -28,7 +28,7 @@ from crewlet.features.landing.forge.description import commit_title
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.intake.edits import EditFinder
 from crewlet.features.landing.forge.intake.filing import ENDINGS, HAND_OVERS, IssueFiler, has_quoted
-from crewlet.features.landing.forge.intake.poll_context import PollContext
+from crewlet.features.landing.forge.intake.poll_context import UNNAMED, PollContext, sent_by
 from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.landing.forge.people import MAY_ONLY_OBJECT
 from crewlet.features.landing.forge.posts import PostDigest, PostDigests
@@ -109,6 +109,7 @@ class Intake:
         for one in posts.unread(all_posts, posts.merged(known, noted), context.ages.on_forge):
             access = await context.people.access_of(sender_of(one.post))
             if access == "writer" or access in MAY_ONLY_OBJECT:
+                await context.record_editors(one.post, item)
                 await (await context.copier_for(one.post, item)).record_without_copy()
                 prefix = _NOTED if access == "writer" else ""
                 digests = {prefix + id: digest for id, digest in one.digests.items()}
@@ -211,7 +212,7 @@ class Intake:
             return  # the node's own pull request, which is not linked to its item yet
         url = fields.short(thread.issue, "html_url")
         for login, at in (await self._writers_of(thread, opening)).items():
-            act = replace(opening, at=at, payload={**opening.payload, "sender": {"login": login}})
+            act = sent_by(login, replace(opening, at=at))
             await context.record_text(act, keys, text, url, once=True)
 
     async def _writers_of(self, thread: Thread, opening: Delivery) -> dict[str, float]:
@@ -220,8 +221,15 @@ class Intake:
         edits = await self._forge.description_edits(thread.number, opening.at, of_issue=is_issue)
         writers = {sender_of(opening): opening.at} if thread.is_new(opening) else {}
         if edits is None and not writers:
-            # The forge names no editor, so the text is its author's, as of the last change.
-            writers = {sender_of(opening): seconds(thread.issue, "updated_at")}
+            # The forge names no editor, so a new text is its author's and anyone's, as of the last
+            # change. Anyone's comes first, because a text is new only until it is stored.
+            author, at = sender_of(opening), seconds(thread.issue, "updated_at")
+            is_guest = self._context.people.author(author).guest
+            if not is_guest and (
+                not is_issue or await self._forge.may_be_edited(thread.issue, opening.at)
+            ):
+                writers[UNNAMED] = at
+            writers[author] = at
         for known in (edits or {}, acts.renamers_among(thread.history, opening.at)):
             writers |= {login: max(at, writers.get(login, 0)) for login, at in known.items()}
         return writers
@@ -249,6 +257,7 @@ class Intake:
             # that was not copied is recorded here.
             if thread.is_new(one) and not _is_open(item):
                 text = issues.whole_text_of(posts.post_of(one))
+                await self._context.record_editors(one)
                 await self._context.record(one, keys_of(text, self._context.company))
             thread.mark_done(one)
         return refusal
@@ -302,7 +311,8 @@ class Intake:
             timing = context.ages.timing_of(
                 post.at, item, is_new=thread.is_new(post), read_until=thread.cursor.since
             )
-            await copier.copy_post(context.op_id(post), timing)
+            has_other_editor = await context.record_editors(post, item)
+            await copier.copy_post(context.op_id(post), timing, has_other_editor=has_other_editor)
             await context.record(post, _keys_cut_off(posts.post_of(post), item, context.company))
         else:
             await self._links.change(item.id, lambda link: _with_omitted(link, post))

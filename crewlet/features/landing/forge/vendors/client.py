@@ -144,6 +144,10 @@ class Forge(ABC):
         """
         return None
 
+    async def post_edits(self, post: Payload) -> dict[str, float] | None:
+        """Like `description_edits`, for all wordings of a comment or a review."""
+        return None
+
     async def is_own(self, post: Payload) -> bool:
         """Whether the node wrote this post: it has a marker, and is from the node's account.
 

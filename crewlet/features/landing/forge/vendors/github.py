@@ -65,6 +65,7 @@ _QUERY_BY_NUMBER: Final = (
 _EDITS: Final = (
     "userContentEdits(first: 100) { totalCount nodes { editedAt editor { __typename login } } }"
 )
+_POST_EDITS: Final = "query($id: ID!) { node(id: $id) { ... on Comment { " + _EDITS + " } } }"
 _DEQUEUE: Final = "mutation($id: ID!) { dequeuePullRequest(input: {id: $id}) { clientMutationId } }"
 
 log = structlog.get_logger(__name__)
@@ -104,7 +105,8 @@ class GitHub(Forge):
 
         Only GraphQL has the time of an edit.
         """
-        found = await self._edits_of("issue", fields.number(issue, "number") or 0, "lastEditedAt")
+        number = fields.number(issue, "number") or 0
+        found = await _unless_refused(self._look_up("issue", number, "lastEditedAt"))
         if "lastEditedAt" not in found:
             return await super().may_be_edited(issue, since)
         return found["lastEditedAt"] is not None and not 0 < seconds(found, "lastEditedAt") < since
@@ -113,29 +115,11 @@ class GitHub(Forge):
         self, number: int, since: float, *, of_issue: bool = False
     ) -> dict[str, float] | None:
         kind = "issue" if of_issue else "pullRequest"
-        found = fields.obj(await self._edits_of(kind, number, _EDITS), "userContentEdits")
-        listed = fields.items(found, "nodes")
-        edits = sorted(listed, key=lambda one: seconds(one, "editedAt"))
-        new = [one for one in edits if seconds(one, "editedAt") > since]
-        is_whole = found.get("totalCount") == len(listed)
-        # None means that the editors are unknown: GitHub lists no new edit, or not all of them.
-        if not (new and is_whole and all(fields.name(one, "editor", "login") for one in new)):
-            return None
-        return {
-            fields.name(one, "editor", "login"): seconds(one, "editedAt")
-            for one in new
-            if fields.text(one, "editor", "__typename") != "Bot"
-        }
+        return _editors_in(await _unless_refused(self._look_up(kind, number, _EDITS)), since)
 
-    async def _edits_of(self, kind: str, number: int, wanted: str) -> Payload:
-        """Like `_look_up`, but return {} if GraphQL is refused."""
-        try:
-            return await self._look_up(kind, number, wanted)
-        except PostFailed as failure:
-            if failure.kind == "outage":
-                raise
-            log.warning("edit_time_not_read", reason=str(failure))
-            return {}
+    async def post_edits(self, post: Payload) -> dict[str, float] | None:
+        query = self.api.graphql(_POST_EDITS, id=fields.text(post, "node_id"))
+        return _editors_in(fields.obj(await _unless_refused(query), "node"), 0)
 
     async def _look_up(self, kind: str, number: int, wanted: str) -> Payload:
         """Read the GraphQL fields `wanted` of an `issue` or a `pullRequest`."""
@@ -330,3 +314,31 @@ def _refusal(message: str) -> MergeResult:
     if "Base branch was modified" in message:
         return MergeResult("later")
     return MergeResult("rebase" if "can't be rebased" in message else "refused", message)
+
+
+async def _unless_refused(query: Awaitable[Payload]) -> Payload:
+    """Return the answer to a query about edits, or {} if GraphQL is refused."""
+    try:
+        return await query
+    except PostFailed as failure:
+        if failure.kind == "outage":
+            raise
+        log.warning("edit_time_not_read", reason=str(failure))
+        return {}
+
+
+def _editors_in(text: Payload, since: float) -> dict[str, float] | None:
+    """Return when each person last edited the text after `since`, from its `userContentEdits`."""
+    found = fields.obj(text, "userContentEdits")
+    listed = fields.items(found, "nodes")
+    edits = sorted(listed, key=lambda one: seconds(one, "editedAt"))
+    new = [one for one in edits if seconds(one, "editedAt") > since]
+    is_whole = found.get("totalCount") == len(listed)
+    # None means that the editors are unknown: GitHub lists no new edit, or not all of them.
+    if not (new and is_whole and all(fields.name(one, "editor", "login") for one in new)):
+        return None
+    return {
+        fields.name(one, "editor", "login"): seconds(one, "editedAt")
+        for one in new
+        if fields.text(one, "editor", "__typename") != "Bot"
+    }
