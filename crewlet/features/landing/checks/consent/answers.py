@@ -40,7 +40,7 @@ async def apply_answer(controller: LandingController, run: Run) -> None:
         landing = await _landing_of(controller, run, requested_merge)
         if verdict is not None:
             decided = inputs.Decided(
-                requested_merge.commit, requested_merge.base, verdict, run.run_id
+                requested_merge.commit, requested_merge.base, verdict, run.run_id, run.opened_at
             )
             landing = await controller.apply(landing, decided)
         if landing.request == run.run_id and landing.state in ("waiting", "approved"):

@@ -220,6 +220,8 @@ class Decided(Input, frozen=True):
     base: str
     verdict: Verdict
     run_id: str = ""
+    asked_at: datetime | None = None
+    """When that request was opened."""
 
 
 class CommentHandled(Input, frozen=True):

@@ -79,7 +79,11 @@ def _apply_approval(landing: Landing, input: Decided) -> Landing:
     if landing.refused_at is not None and input.verdict.at < landing.refused_at:
         raise Stale("a person has said no since")
     verdict = input.verdict
-    shown = tuple(id for id, at in landing.act_shown_at.items() if at <= verdict.at)
+    # A replaced request stays open for a moment, or until the node is back from a crash. Its yes
+    # must not cover the words that only the new request quotes.
+    is_replaced = input.run_id in landing.outdated_requests
+    read_at = input.asked_at if is_replaced and input.asked_at else verdict.at
+    shown = tuple(id for id, at in landing.act_shown_at.items() if at <= read_at)
     approval = Act(
         effect="yes",
         by=verdict.by,
