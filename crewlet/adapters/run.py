@@ -17,6 +17,7 @@ from crewlet.adapters.calls import ANSWERS
 from crewlet.adapters.endings import EMPTY
 from crewlet.adapters.inner_calls import InnerCalls
 from crewlet.adapters.meter import Meter
+from crewlet.adapters.parked_calls import Noted, ParkedCalls
 from crewlet.agents import prompt
 from crewlet.agents.builtin_tools import definition_of
 from crewlet.agents.calls.asked_calls import AskedCalls
@@ -26,7 +27,7 @@ from crewlet.agents.calls.long_results import READ_MORE
 from crewlet.agents.calls.session import AgentSession, remarks_on
 from crewlet.agents.calls.write_rules import call_digest
 from crewlet.agents.conversation.memory.history import hint, request_messages
-from crewlet.agents.conversation.memory.log_state import calls_of, shortened, tool_message
+from crewlet.agents.conversation.memory.log_state import TOLD, calls_of, shortened, tool_message
 from crewlet.agents.conversation.memory.situation import news
 from crewlet.agents.conversation.rows import METADATA
 from crewlet.agents.models.answers.thinking import without_thinking
@@ -34,6 +35,7 @@ from crewlet.agents.models.reply import Call, Json, decoded
 from crewlet.agents.models.roles import alternating
 from crewlet.agents.models.schemas import fitted
 from crewlet.agents.models.words import Audience, Words
+from crewlet.events.ids import derived_id
 from crewlet.turns.contract.decision import Parked
 from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.step import step_scope
@@ -46,8 +48,9 @@ INTERRUPTED: Final = (
 NOT_YET: Final = "Not called yet: the turn waits."
 NOT_APPROVED_YET: Final = (
     "Not called: an earlier task waits for a person's approval. "
-    "Make this call again when a message says that it is approved."
+    "Make this call again only if a message says that it is approved, and it has no later result."
 )
+REOPENED: Final = "Those calls had waited for a person's approval. Go on from their results."
 STEP_DONE: Final = "That was one step of this turn. Now do your own part, as your instructions say."
 AFTER_MISTAKE: Final = "The run ended with this error, and now goes on."
 OTHER_CALLS: Final = "A call that the error does not explain may have taken effect."
@@ -113,6 +116,7 @@ class FrameworkRun:
         self._framework = framework
         self._log = session.log
         self._briefing = briefing
+        self._parked = ParkedCalls(session.log, turn)
         self._postponed: set[str] = set()  # ids of the calls that got NOT_YET, which stay open
         self._audience = Audience(turn)
         self._untagged = untagged
@@ -126,17 +130,21 @@ class FrameworkRun:
 
     async def resume(self) -> None:
         """Finish the calls that an earlier attempt left open. Raises Waits."""
+        await self._parked.drop_refused()
+        closed = self._parked.closed()  # if there are any, the open calls are another task's
         is_postponed = False  # the calls after one that waits for a person were not begun either
         for call in self._log.open_calls():
             if not self._calls_seat_tool(call):
                 await self._log.append(tool_message(call, INTERRUPTED, failed=True))
-            elif self._is_of_this_step(call):
+            elif closed is None and self._is_of_this_step(call):
                 await self.call(call)
                 self.raise_if_halted()
             else:
                 is_postponed = is_postponed or self._waits_for_person(call)
                 text = NOT_APPROVED_YET if is_postponed else INTERRUPTED
                 await self._log.append(tool_message(call, text, failed=True))
+        if closed is not None:
+            await self._reopen(closed)
         await self.inner_calls.tell()
         await keep_system(self.session, self.instructions)
         await keep_tools(self.session, [definition_of(tool) for tool in self.tools])
@@ -144,6 +152,23 @@ class FrameworkRun:
             await self._log.append(message, with_next=True)
         if self._log.messages[-1]["role"] == "assistant":
             await self._log.append(hint(prompt.GO_ON), with_next=True)
+
+    async def _reopen(self, closed: Noted) -> None:
+        """Log and make the waiting calls that another turn has closed. Raises Waits."""
+        await self._parked.drop(closed.position)
+        # Vendors refuse an id that the history has already, and Mistral needs 9 characters.
+        calls = [
+            structs.replace(call, id=derived_id(self._log.last, index).replace("-", "")[:9])
+            for index, call in enumerate(closed.calls)
+        ]
+        meta = {STEP: closed.step, TOLD: sorted(closed.told)}
+        message = {"role": "assistant", "content": None, "tool_calls": _as_logged(calls)}
+        await self._log.append(message | {METADATA: meta}, with_next=True)
+        # Some vendors want their signed reasoning with each call since the last user message.
+        await self._log.append(hint(REOPENED), with_next=True)
+        for call in calls:
+            await self.call(call)
+            self.raise_if_halted()
 
     async def log_mistake(self, reason: str) -> int:
         """Log the error for the next attempt, and return the number of this turn's mistakes."""
@@ -229,14 +254,7 @@ class FrameworkRun:
         """Log an answer of the model. `native` is made of JSON's types."""
         message: Json = {"role": "assistant", "content": without_thinking(text) or None}
         if calls:
-            message["tool_calls"] = [
-                {
-                    "id": call.id,
-                    "type": "function",
-                    "function": {"name": call.name, "arguments": call.arguments},
-                }
-                for call in calls
-            ]
+            message["tool_calls"] = _as_logged(calls)
             message[METADATA] = {self._framework: native, STEP: step_scope()}
         if message["content"] or calls:
             await self._log.append(message, with_next=not calls)
@@ -257,9 +275,14 @@ class FrameworkRun:
                 self.raise_if_halted()
                 if any(tool.writes and tool.name == call.name for tool in self.tools):
                     await self.inner_calls.begin(key, call)
+                logged = self._log.state.open_call(call.id)
+                noted = await self._parked.drop(logged.position) if logged else None
                 result = await self.session.call(call)
                 if isinstance(result, Parked):
                     await self.inner_calls.end(key, None)
+                    if logged is not None and self._waits_for_person(call):
+                        waiting = tuple(filter(self._calls_seat_tool, self._log.open_calls()))
+                        await self._parked.add(logged, waiting, result.run_id, noted)
                     raise Waits(result.run_id)
                 await self.inner_calls.end(key, result.text)
             except Exception as error:
@@ -282,6 +305,17 @@ class FrameworkRun:
             state_of(self.turn).remark = "" if answer.strip() else EMPTY
             await self._log.end(answer)
         return Ack(answer or None)
+
+
+def _as_logged(calls: Iterable[Call]) -> list[Json]:
+    return [
+        {
+            "id": call.id,
+            "type": "function",
+            "function": {"name": call.name, "arguments": call.arguments},
+        }
+        for call in calls
+    ]
 
 
 def _fitted(tool: Tool) -> Tool:

@@ -208,6 +208,37 @@ def test_an_approval_resumes_without_asking_the_model_again(make, approved):
 
 
 @each
+def test_an_approved_call_is_made_after_another_turn_has_closed_it(make):
+    made = []
+
+    def in_step(url):
+        agent = make(url)
+
+        async def handler(turn):
+            async def answer(key):
+                return (await agent(turn)).answer
+
+            return await turn.step("agent", answer)
+
+        return handler
+
+    async def main():
+        first = call(("billing__refund", {"usd": 5}))
+        tools = {"billing__refund": lambda usd: made.append(usd) or "refunded"}
+        async with shop(in_step, first, "Hello.", "Settled.", **tools) as (co, vendor):
+            answer = asyncio.create_task(co.request("support", "refund Kim", conversation="kim"))
+            await asyncio.sleep(0)
+            await co.idle()
+            assert await co.request("support", "hello", conversation="kim") == "Hello."
+            (asked,) = co.approvals
+            await co.approve(asked)
+            assert await answer == "Settled."
+            assert (made, results(vendor.seen[2])[-1]) == ([5], "refunded")
+
+    asyncio.run(main())
+
+
+@each
 def test_a_node_that_dies_during_a_write_is_continued_without_repeating_it(make):
     made, numbers = [], iter(range(99))
 

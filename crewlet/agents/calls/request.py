@@ -67,4 +67,6 @@ class CallRequest(Struct, frozen=True, kw_only=True):
         succeeded = write.status == "succeeded"
         if self.logged is None:
             return write.position in self.told or (succeeded and write.position in self.answered)
+        if write.position in self.logged.told:
+            return True
         return 0 < write.result_position < (self.delivered if succeeded else self.logged.position)

@@ -10,9 +10,13 @@ from msgspec.structs import replace
 
 from crewlet import Nak, Suspend
 from crewlet.adapters.adapter import Adapter
+from crewlet.adapters.run import STEP
+from crewlet.agents.conversation.memory.log_state import calls_of
+from crewlet.agents.conversation.rows import METADATA
 from crewlet.agents.models.reply import Call
 from crewlet.errors import SeatBlocked
 from crewlet.turn import Parked
+from crewlet.turns.contract.step import step_scope
 from crewlet.turns.contract.tool import Tool, ToolResult
 from tests.explorers.steps import program as p
 from tests.explorers.steps.world import World
@@ -142,7 +146,9 @@ class Releaser(Adapter):
     async def drive(self, run):
         own = f"{self._world.id} {self._amount} "
         while True:
-            told = [it.text for it in run.history() if it.role == "tool" and own in it.calls[0].id]
+            of_step = (it for it in run.session.log.messages if _step_of(it) == step_scope())
+            ids = {call.id for it in of_step for call in calls_of(it)}  # the node's own, too
+            told = [it.text for it in run.history() if it.role == "tool" and it.calls[0].id in ids]
             if any("unknown" in text for text in told) and not self._world.sent[self._amount]:
                 self._world.wrong.append(f"{self._amount} is of unknown outcome before any answer")
             if told and (told[-1].startswith("receipt") or "not approve" in told[-1]):
@@ -154,6 +160,10 @@ class Releaser(Adapter):
 
     def ending_of(self, error):
         return None
+
+
+def _step_of(message) -> str | None:
+    return message.get(METADATA, {}).get(STEP)
 
 
 class NoResult(BaseException):

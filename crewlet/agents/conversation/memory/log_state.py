@@ -75,6 +75,9 @@ It is written before the model gets text of unknown origin that no other row rec
 REFUSED: Final = "refused"
 """The key of the note on why the turn's latest request was refused. The next answer clears it."""
 
+TOLD: Final = "told"
+"""A metadata key of an answer that is logged for a second time. See `OpenCall.told`."""
+
 TRUSTED_TOOLS: Final = frozenset({"reply", "remember", "forget", "skill_load"})
 """The tools whose calls keep a conversation trusted. Any other may return an outsider's text."""
 
@@ -91,11 +94,15 @@ class OpenCall(Struct, frozen=True):
 
     `position` is that of the model's message. `insiders` is whether only insiders had sent events
     by then: messages that arrive later cannot have influenced the call.
+
+    `told` is for a call that is opened again after another turn. It has the positions of the writes
+    whose outcome the model knew when it chose the call, which the new turn's rows do not show.
     """
 
     call: Call
     position: int
     insiders: bool
+    told: frozenset[int] = frozenset()
 
 
 class LogState:
@@ -215,7 +222,10 @@ class LogState:
         elif role == "assistant":
             self._close_calls()
             self.messages.append(message)
-            self.open_calls = [OpenCall(one, position, self.insiders) for one in calls_of(message)]
+            told = frozenset(message.get(METADATA, {}).get(TOLD, ()))
+            self.open_calls = [
+                OpenCall(one, position, self.insiders, told) for one in calls_of(message)
+            ]
             self.rounds += 1
             self.refused = ""
             self.trusted = self.trusted and all(
