@@ -16,6 +16,9 @@ from crewlet.storage.event_store.scope import Part, Scope
 from crewlet.turns.context import log_of_event
 from crewlet.turns.inquiries.rules import reply_id, request_id
 
+type HasErased = Callable[[], Awaitable[bool]]
+"""Says whether an erasure may have deleted anything since the function was made."""
+
 
 def parts_of_question(channel: str, asker: str, colleague: str) -> list[Part]:
     """Return what belongs to a question: its channel, two messages, and the colleague's log."""

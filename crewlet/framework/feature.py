@@ -32,7 +32,7 @@ from crewlet.company.secret import Secret
 from crewlet.events import Event
 from crewlet.framework.domains.register import StateLog
 from crewlet.framework.domains.seats import is_agent_or_program
-from crewlet.framework.erasure import Eraser
+from crewlet.framework.erasure import Eraser, HasErased
 from crewlet.framework.operation import AnyOperation
 from crewlet.framework.people import People
 from crewlet.framework.removed_seat import RemovedSeat
@@ -298,6 +298,8 @@ class Host:
     broker: CompanyBroker
     store: Store
     tables: Callable[[], Sequence[StoreTable[Any]]]
+    watch_erasures: Callable[[], Awaitable[HasErased]]
+    """Call it before copying the stores. It first waits a while for the running erasures."""
     queue: Publisher
     clock: Clock
     fleet: Fleet

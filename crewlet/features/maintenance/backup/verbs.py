@@ -5,6 +5,8 @@ import contextlib
 import secrets
 import shutil
 from collections.abc import AsyncGenerator, Iterator
+from dataclasses import dataclass, field
+from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -30,6 +32,8 @@ SCRATCH: Final = "backup.partial"
 """The folder beside the copies in which `crewlet backup` collects its files."""
 MAX_ANSWER_WAIT_S: Final = 20.0
 """How long the verb `backup` waits before it answers that the copying goes on."""
+MAX_COPIES: Final = 3
+"""How often a backup copies everything, if a conversation is erased each time."""
 
 log = structlog.get_logger(__name__)
 
@@ -64,6 +68,17 @@ class Begun(Struct, frozen=True, kw_only=True):
     node: str
     finished: bool
     missing: dict[str, str] = {}
+
+
+@dataclass
+class _Copied:
+    """What one copy has put into the folder so far. The fields are those of the manifest."""
+
+    began: datetime
+    logs: list[BackedUpLog] = field(default_factory=list)
+    streams: list[StreamCopy] = field(default_factory=list)
+    days: list[BackedUpDay] = field(default_factory=list)
+    missing: dict[str, str] = field(default_factory=dict)
 
 
 VERBS: Final = Verbs["Backups"]()
@@ -158,57 +173,39 @@ class Backups:
         self._host.queue.record_soon(event)
 
     async def _make_backup(self, folder: Path, args: Wanted) -> AsyncGenerator[Step]:
-        """Copy each database before its log, so that the restored log has all later records."""
+        """Copy everything and write the manifest. A copy that an erasure overlaps is made again."""
         from crewlet.storage.statelog.retention import backup  # it imports SQLite's driver
-        from crewlet.storage.statelog.schema import UnusableFile
 
         host = self._host
-        began = self._host.clock.now()
         finished = False
-        logs: list[BackedUpLog] = []
-        streams: list[StreamCopy] = []
-        days: list[BackedUpDay] = []
-        missing: dict[str, str] = {}
+        copied = _Copied(host.clock.now())
         try:
-            await asyncio.to_thread(backup.make_folder, folder)
-            for domain in host.state_logs.domains():
-                try:
-                    keeper = self._retention.copy_to_back_up(domain.name)
-                    entry, fault = await backup.copy_of(keeper, folder)
-                except (Refused, UnusableFile) as error:
-                    if not any(
-                        self._retention.keeper(one.name) for one in host.state_logs.domains()
-                    ):
-                        raise  # this is no data node
-                    missing[domain.name] = str(error)
-                    continue
-                logs.append(entry)
-                yield Step(dir=str(folder), part=entry.log, bytes=entry.bytes, fault=fault)
-            await host.vitals.record.flush()
-            for path in backup.days_in(host.data) if host.data and args.events else ():
-                try:
-                    days.append(await asyncio.to_thread(backup.copy_of_day, path, folder))
-                except UnusableFile as error:
-                    missing[f"the events of {path.stem}"] = str(error)
-            if isinstance(host.broker, HasSnapshots):
-                copies = host.broker.snapshot(
-                    folder, events=args.events, tables=host.tables(), missing=missing
+            for left in reversed(range(MAX_COPIES)):
+                await asyncio.to_thread(backup.make_folder, folder)
+                has_erased = await host.watch_erasures()
+                copied = _Copied(host.clock.now())
+                async with contextlib.aclosing(self._copy(folder, args, copied)) as steps:
+                    async for step in steps:
+                        yield step
+                if not await has_erased():
+                    break
+                if left:
+                    await asyncio.to_thread(shutil.rmtree, folder)
+            else:  # the last copy is kept, because it is better than no backup
+                copied.missing["the latest erasures"] = (
+                    "a restore may undo a part of them; try again while nothing is erased"
                 )
-                async with contextlib.aclosing(copies):
-                    async for copy in copies:
-                        streams.append(copy)
-                        yield Step(dir=str(folder), part=copy.stream, bytes=copy.bytes)
-            for part, problem in missing.items():
+            for part, problem in copied.missing.items():
                 log.error("backup_incomplete", part=part, problem=problem)
             manifest = backup.Manifest(
                 version=__version__,
                 node=host.node_id,
                 created=host.clock.now(),
-                logs=tuple(logs),
-                began=began,
-                streams=tuple(streams),
-                days=tuple(days),
-                missing=missing,
+                logs=tuple(copied.logs),
+                began=copied.began,
+                streams=tuple(copied.streams),
+                days=tuple(copied.days),
+                missing=copied.missing,
                 logins=_logins(host.company()),
                 schedules=_schedules(host.company()),
             )
@@ -221,12 +218,44 @@ class Backups:
             body = BackupRequested(
                 dir=into or str(folder),
                 finished=finished,
-                streams=len(streams),
-                missing=tuple(missing),
+                streams=len(copied.streams),
+                missing=tuple(copied.missing),
             )
             self._record_event(body)
             if not finished:
                 await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+
+    async def _copy(self, folder: Path, args: Wanted, copied: _Copied) -> AsyncGenerator[Step]:
+        """Copy each database before its log, so that the restored log has all later records."""
+        from crewlet.storage.statelog.retention import backup
+        from crewlet.storage.statelog.schema import UnusableFile
+
+        host = self._host
+        for domain in host.state_logs.domains():
+            try:
+                keeper = self._retention.copy_to_back_up(domain.name)
+                entry, fault = await backup.copy_of(keeper, folder)
+            except (Refused, UnusableFile) as error:
+                if not any(self._retention.keeper(one.name) for one in host.state_logs.domains()):
+                    raise  # this is no data node
+                copied.missing[domain.name] = str(error)
+                continue
+            copied.logs.append(entry)
+            yield Step(dir=str(folder), part=entry.log, bytes=entry.bytes, fault=fault)
+        await host.vitals.record.flush()
+        for path in backup.days_in(host.data) if host.data and args.events else ():
+            try:
+                copied.days.append(await asyncio.to_thread(backup.copy_of_day, path, folder))
+            except UnusableFile as error:
+                copied.missing[f"the events of {path.stem}"] = str(error)
+        if isinstance(host.broker, HasSnapshots):
+            copies = host.broker.snapshot(
+                folder, events=args.events, tables=host.tables(), missing=copied.missing
+            )
+            async with contextlib.aclosing(copies):
+                async for copy in copies:
+                    copied.streams.append(copy)
+                    yield Step(dir=str(folder), part=copy.stream, bytes=copy.bytes)
 
 
 def _logins(company: Company) -> tuple[tuple[str, str], ...]:
