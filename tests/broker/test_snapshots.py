@@ -108,6 +108,33 @@ async def test_a_pull_without_a_responder_is_repeated_and_then_named(astray, tmp
         assert missing["KV_crewlet_runs"].startswith("no server answers")
 
 
+@pytest.mark.certifies(4642)
+@in_loop
+async def test_a_reader_that_lags_is_asked_again(tmp_path, monkeypatch):
+    async with running(tmp_path / "old") as broker:
+        await broker.store.put(RUNS, "early", b"")
+        api, stream, lags = broker._api, "KV_crewlet_runs", []
+        send, catch_up = api.connection.send, snapshots._catch_up
+
+        async def write_and_catch_up(*args):
+            await broker.store.put(RUNS, "late", b"kept")
+            config = {"name": "empty", "deliver_policy": "new", "ack_policy": "none"}
+            request = {"stream_name": stream, "config": config}
+            await api.call(f"CONSUMER.CREATE.{stream}.empty", request)
+            lags.append(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.empty")
+            return await catch_up(*args)
+
+        def send_to_laggard(subject, *args, **options):
+            is_lagging = lags and f".MSG.NEXT.{stream}." in subject
+            return send(lags.pop() if is_lagging else subject, *args, **options)
+
+        monkeypatch.setattr(snapshots, "_catch_up", write_and_catch_up)
+        monkeypatch.setattr(api.connection, "send", send_to_laggard)
+        await stage(broker, tmp_path / "new")
+    async with running(tmp_path / "new") as broker:
+        assert (lags, (await broker.store.get(RUNS, "late")).value) == ([], b"kept")
+
+
 @in_loop
 async def test_a_restore_that_was_cut_off_goes_on_and_has_the_waiting_mail(tmp_path, monkeypatch):
     async with running(tmp_path / "old") as broker:

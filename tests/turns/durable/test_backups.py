@@ -104,6 +104,34 @@ def test_a_backup_that_never_catches_up_says_so(tmp_path, monkeypatch):
     play(handler, back_up, "jetstream", tmp_path / "old", company=COMPANY)
 
 
+@pytest.mark.certifies(4642)
+def test_the_rounds_share_their_readers_and_leave_none(tmp_path, monkeypatch):
+    copy_late = snapshots._copy_late
+    ids = ["run-1", "run-2", "run-3", "run-4"]
+    readers = set()
+
+    async def readers_of(api, stream):
+        consumers = api.pages(f"CONSUMER.NAMES.{stream}", "consumers")
+        return {one async for one in consumers if one.startswith(names.PROBE_PREFIX)}
+
+    async def back_up(shop):
+        async def copy_and_suspend(api, copy, *more):
+            await copy_late(api, copy, *more)
+            if copy.stream == names.NOTIFICATIONS:
+                readers.update(await readers_of(api, copy.stream))
+                if ids:
+                    await shop.far.send("dev", "Build", id=(id := ids.pop()))
+                    await shop.until(lambda: shop.far.runs.find("dev", id))
+
+        monkeypatch.setattr(snapshots, "_copy_late", copy_and_suspend)
+        await stage(shop.far.broker, tmp_path / "new")
+        assert (ids, len(readers)) == ([], 1)
+        api = shop.far.broker._api
+        assert not any([await readers_of(api, one) for one in await snapshots.our_streams(api)])
+
+    play(handler, back_up, "jetstream", tmp_path / "old", company=COMPANY)
+
+
 @pytest.mark.certifies(4481)
 def test_an_erasure_during_the_backup_can_be_repeated_after_the_restore(tmp_path, monkeypatch):
     copy = snapshots._copy

@@ -66,6 +66,14 @@ class _LeftOut(NamedTuple):
 
 
 @dataclass
+class _Reader:
+    """The consumer that reads a stream's late messages, and how many it has `delivered`."""
+
+    name: str
+    delivered: int = 0
+
+
+@dataclass
 class _Copy:
     """A stream's file so far. It lacks the messages from the sequence `start` on.
 
@@ -79,6 +87,7 @@ class _Copy:
     messages: int
     began_at: int
     start: int
+    reader: _Reader | None = None
 
 
 def _stream_of(table: StoreTable[Any]) -> str:
@@ -139,13 +148,17 @@ async def snapshot(
                 await asyncio.to_thread(file_of(folder, stream).unlink, missing_ok=True)
                 missing[stream] = str(error)
                 continue
+            await _close_reader(api, copy)
             if stream not in _CAUGHT_UP:
                 yield await _sealed(copy, datetime.now(UTC))
                 continue
             unsealed[stream] = copy
             copied_at[stream] = datetime.now(UTC)
             if stream == _WAITS[-1]:
-                if not await _catch_up(api, unsealed):
+                is_settled = await _catch_up(api, unsealed)
+                for one in unsealed.values():
+                    await _close_reader(api, one)
+                if not is_settled:
                     _note_unsettled(missing)
                 copied_at = dict.fromkeys(unsealed, datetime.now(UTC))
         if OWNERSHIP in unsealed:
@@ -277,13 +290,8 @@ async def _config_of(api: Api, stream: str, consumer: str) -> dict[str, Any]:
     return config | {"deliver_policy": "by_start_sequence", "opt_start_seq": start}
 
 
-async def _copy_late(api: Api, copy: _Copy, only: str = "") -> None:
-    """Append the messages that the copy lacks, except the subjects `never`, and move its `start`.
-
-    `only` is a pattern that they must match.
-    """
+async def _open_reader(api: Api, copy: _Copy, only: str) -> _Reader:
     stream = copy.stream
-    omitted = tuple(subject.removesuffix(">") for subject in copy.never)
     name = f"{names.PROBE_PREFIX}{secrets.token_hex(8)}"
     config = {
         "name": name,
@@ -297,28 +305,61 @@ async def _copy_late(api: Api, copy: _Copy, only: str = "") -> None:
         "inactive_threshold": int(SILENCE_S) * SECOND,
     }
     await api.call(f"CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
+    return _Reader(name)
+
+
+async def _close_reader(api: Api, copy: _Copy) -> None:
+    reader, copy.reader = copy.reader, None
+    if reader is not None:
+        with contextlib.suppress(ApiError, Unavailable):  # it then ends after SILENCE_S
+            await api.call(f"CONSUMER.DELETE.{copy.stream}.{reader.name}")
+
+
+async def _copy_late(api: Api, copy: _Copy, only: str = "") -> None:
+    """Append the messages that the copy lacks, except the subjects `never`, and move its `start`.
+
+    `only` is a pattern that they must match. The copy's `reader` stays open for the next call: a
+    cluster takes so long to make one that no round of `_catch_up` would be without a change.
+    """
+    stream = copy.stream
+    omitted = tuple(subject.removesuffix(">") for subject in copy.never)
+    reader = copy.reader or await _open_reader(api, copy, only)
+    copy.reader = None  # after a failure it may be ahead of the file, and must not be used again
+    last = await _last_of(api, stream)
     request: dict[str, Any] = {"batch": LATE_BATCH, "max_bytes": LATE_BYTES, "no_wait": True}
-    subject = f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}"
-    delivered = 0
+    subject = f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{reader.name}"
     unanswered = 0
     for _ in range(LATE_BATCHES):
         late: list[Late] = []
         with _inbox(api) as (inbox, deliveries):
             api.connection.send(subject, msgspec.json.encode(request), inbox)
             while len(late) < LATE_BATCH and not status(message := await _next(deliveries, stream)):
-                delivered += 1
-                late.append(_late_frame(message, delivered, copy))
+                reader.delivered += 1
+                late.append(_late_frame(message, reader.delivered, copy))
         await _write(copy.path, [one for one in late if not one.subject.startswith(omitted)])
         copy.start = late[-1].sequence + 1 if late else copy.start
-        if status(message) in ("404", "408"):  # the server had no further message
-            await api.call(f"CONSUMER.DELETE.{stream}.{name}")
-            return
+        if status(message) in ("404", "408"):  # the reader had no further message
+            if await _has_reached(api, copy, last, only):
+                copy.reader = reader
+                return
+            await asyncio.sleep(EARLY_PAUSE_S)
         if status(message) == "503":  # the cluster does not know the way to the consumer yet
             unanswered += 1
             if unanswered > EARLY_PULLS:
                 raise Unavailable(f"no server answers for {stream}; try again later")
             await asyncio.sleep(EARLY_PAUSE_S)
     raise Unavailable(f"{stream} changes faster than it can be copied; try again later")
+
+
+async def _has_reached(api: Api, copy: _Copy, last: int, only: str) -> bool:
+    """Whether the copy lacks no message up to `last`.
+
+    This asks the stream's leader, because the reader may be on a server that lags.
+    """
+    if copy.start > last:
+        return True
+    lacked = await api.message(copy.stream, {"seq": copy.start, "next_by_subj": only or ">"})
+    return lacked is None or lacked.sequence > last
 
 
 def _late_frame(message: NatsMessage, number: int, copy: _Copy) -> Late:
