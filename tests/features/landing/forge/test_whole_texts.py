@@ -1,15 +1,21 @@
 """A yes ends a post on a forge only if its giver was shown all of it."""
 
+from asyncio import sleep
+
 import pytest
 
 from actors.admin import Refused
 from crewlet.features.landing.checks.storage import texts
 from crewlet.features.landing.forge import copying, sweep
+from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.threads import LinkedThreads
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.work.tracker.writes.commands import PURGE_ITEM, Purge
 from tests.explorers.consent.story import Story
+from tests.features.landing.forge import graphql
 from tests.features.landing.forge.scene import played
 from tests.features.landing.forge.test_following import rows, submit
+from tests.features.landing.forge.test_long_pauses import catch_up
 from tests.features.work.wakes.scene import ADA
 
 pytestmark = pytest.mark.certifies(3500, 4000)
@@ -128,3 +134,23 @@ def test_a_kept_text_goes_with_its_item():
         assert not await texts.TEXTS.keys(scene.host.store)
 
     played(story, more=BOB)
+
+
+@pytest.mark.certifies(4660)
+@pytest.mark.parametrize(("by", "is_quoted"), [("reviewer", True), ("tom", False)])
+def test_an_edit_on_a_closed_item_is_quoted_only_if_its_author_may_push(monkeypatch, by, is_quoted):
+    monkeypatch.setattr(graphql, "OPERATIONS", {})  # the forge names no editor, like Gitea
+
+    async def story(scene, forge):
+        issue = await scene.labelled()
+        await scene.set("ENG-1", by=ADA, state="dropped")
+        id = forge.api(by, "POST", f"issues/{issue}/comments", {"body": "Hm."})["id"]
+        await sleep(10)
+        forge.api(by, "PATCH", f"issues/comments/{id}", {"body": STOP})
+        await catch_up(scene, issue)
+        forges = Forges(scene.host)
+        link = await forges.links.of_item((await ForgeTracker(scene.host).item("ENG-1")).id)
+        assert any(one.is_objection and one.is_cut for one in link.uncopied)
+        assert any(STOP in one.text for one in link.uncopied) == is_quoted
+
+    played(story)

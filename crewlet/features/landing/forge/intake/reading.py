@@ -109,7 +109,8 @@ class Intake:
         for one in posts.unread(all_posts, posts.merged(known, noted), context.ages.on_forge):
             access = await context.people.access_of(sender_of(one.post))
             if access == "writer" or access in MAY_ONLY_OBJECT:
-                await context.record_editors(one.post, item)
+                if access == "writer":  # a request quotes an edit, and an agent can read that
+                    await context.record_editors(one.post, item)
                 await (await context.copier_for(one.post, item)).record_without_copy()
                 prefix = _NOTED if access == "writer" else ""
                 digests = {prefix + id: digest for id, digest in one.digests.items()}
