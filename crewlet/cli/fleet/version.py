@@ -1,7 +1,6 @@
 """`crewlet version`: prints the installed versions."""
 
 import platform
-from importlib import metadata
 from typing import Final
 
 import click
@@ -36,6 +35,8 @@ def version(out: Output) -> None:
 
 
 def _installed(distribution: str) -> str | None:
+    from importlib import metadata  # slow to import
+
     try:
         return metadata.version(distribution)
     except metadata.PackageNotFoundError:
