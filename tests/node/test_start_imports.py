@@ -11,6 +11,7 @@ UNUSED = (
     "markdown_it",
     "websockets.client",
     "uvicorn",
+    "starlette",
     "crewlet.features.landing.checks.merging.controller",
 )
 PROGRAM = """

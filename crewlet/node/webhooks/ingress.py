@@ -20,8 +20,8 @@ from crewlet.inbound.refusals import Refusals
 from crewlet.sources.body import DELIVERY, RECEIVED, RULE
 from crewlet.sources.generic.rule import written
 from crewlet.sources.skip_reasons import ALREADY_ACCEPTED, SOURCE_DISCONNECTED, accepted_before
-from crewlet.web import listening
 from crewlet.web.mattermost_feed import NodeServices
+from crewlet.web.mattermost_socket import listening
 from crewlet.web.slack_context import SlackContext
 from crewlet.web.slack_socket import socket_mode
 
