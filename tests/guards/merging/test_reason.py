@@ -98,3 +98,10 @@ def test_the_agent_is_not_blamed_for_the_commit_of_a_person():
     assert ruled(replace(landing, pull=foreign), why_needs_person=sentences.FOREIGN) == offer
     assert ruled(landing, why_needs_person="Odd.") == AskPerson("Odd.")
     assert ruled(landing) == CLAIM_MERGES
+
+
+def test_automerge_merges_only_if_the_new_check_has_looked_for_findings():
+    unjudged = replace(PASS, under_yes=True)
+    for stored, new, then in [(PASS, unjudged, AskPerson), (unjudged, PASS, Merge)]:
+        landing = replace(PASSED, work=replace(PASSED.work, check=stored), why_auto_asks="Asked.")
+        assert isinstance(ruled(landing, check_result=new, consent=Consent(automerge="ada")), then)

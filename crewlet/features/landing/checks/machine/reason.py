@@ -13,6 +13,7 @@ In the names here, the agent's "claim" is its calling the work finished.
 from datetime import datetime
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
@@ -84,6 +85,8 @@ def ruling(landing: Landing, facts: Facts) -> Ruling:
     check_result = facts.check_result
     if check_result.verdict != "passed" or check_result.head != landing.head:
         return Hold("check", "its check")
+    # The landing may still have the verdict before this one.
+    landing = replace(landing, work=replace(landing.work, check=check_result))
     if facts.merge == "off":
         return DoNotMerge()
     if not (landing.is_proposed or landing.approved_by):
