@@ -319,3 +319,14 @@ def test_a_refusal_in_an_answer_counts_although_the_answer_gives_automerge(auto)
     auto.call("lead", "ask_person", question="Anything else?")
     auto.answer("ada", "crewlet refuse ENG-1", automerge=True)
     assert outcome(auto, "ENG-1") == "asks"
+
+
+def test_automerge_merges_work_whose_yes_it_has_ended_during_the_check(ask):
+    ask.file("ada", assignee="dev")
+    ask.works("dev")
+    ask.settle()
+    ask.hold_checks()
+    ask.approve("ada", "ENG-1")
+    ask.comment("ada", "ENG-1", "Use tabs", automerge=True)
+    ask.works("dev")
+    assert outcome(ask, "ENG-1") == "merges"

@@ -460,11 +460,14 @@ def _expect_check(landing: Landing, check_result: CheckResult, *, in_turn: bool)
     """Raise Stale if the verdict is outdated.
 
     Any verdict is outdated once the head has changed. One from outside a turn is also outdated if a
-    turn or a person has changed the landing's state meanwhile.
+    turn or a person has changed the landing's state meanwhile, or ended the approval for which the
+    check ran.
     """
     _expect_head(landing, check_result.head)
     if not in_turn:
         _expect(landing, "approved", "held", "reviewing", "failed", "submitted")
+        if check_result.under_yes and landing.state == "held" and landing.approval is None:
+            raise Stale("the approval has ended during the check")
 
 
 def _expect(landing: Landing, *states: str) -> None:
