@@ -208,8 +208,9 @@ class AttemptSteps(Steps):
 
     async def abort(self, step: BegunStep, error: BaseException) -> None:
         try:
-            # A call that was cancelled may have had its effect, so it counts as interrupted.
-            if isinstance(error, Exception):
+            # A call that was cancelled, or met an outage, may have had its effect. So it counts as
+            # interrupted.
+            if isinstance(error, Exception) and not self.journal.note_outage(error):
                 async with self._ending(step) as at:
                     if at is not None:
                         self._racers[step.key] = at

@@ -13,7 +13,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from actors.fleet.lease import Fenced, SeatLease
-from actors.ports import BrokerError, Clock
+from actors.ports import BrokerError, Clock, Unavailable
 from actors.retry import retry_until_answered
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.coordination.unreadable import UnreadableRow
@@ -22,7 +22,7 @@ from crewlet.errors import PublishUnknown, StepFailed, StorageFull, StoreUnavail
 from crewlet.events import Event, encode
 from crewlet.events.bodies.tasks import tasks_of
 from crewlet.events.ids import is_named
-from crewlet.turns.contract.outcomes import Interrupted, Unusable, reason_of
+from crewlet.turns.contract.outcomes import Interrupted, Unusable, errors_in, reason_of
 from crewlet.turns.contract.turn import Nak, Outcome
 from crewlet.turns.durable.cache import StepCache
 from crewlet.turns.durable.rows import MAX_STEPS, StepRow, StoredStep, TaskSteps, read_steps
@@ -34,6 +34,7 @@ STORE_RETRY_S: Final = 1.0
 """The pause between two tries to store a value. If none succeeds, a retry repeats the step."""
 
 _OUTAGES: Final = (StoreUnavailable, PublishUnknown, StorageFull, BrokerError)
+_UNANSWERED: Final = (StoreUnavailable, PublishUnknown, Unavailable)
 
 
 class StepDamaged(StepFailed):
@@ -133,6 +134,18 @@ class Journal:
         except _OUTAGES as error:
             self.failure = self.failure or StoreUnavailable(str(error))
             raise self.failure from error
+
+    def note_outage(self, error: BaseException) -> bool:
+        """If an outage has ended a step's function, keep it as the failure and return True.
+
+        The step may have had its effect, and the next attempt runs it again. So no fallback may
+        begin. An unreadable row is no outage, because a retry would find it again.
+        """
+        for one in errors_in(error):
+            if isinstance(one, _UNANSWERED) and not isinstance(one, UnreadableRow):
+                self.failure = self.failure or StoreUnavailable(str(one))
+                return True
+        return False
 
     def check(self, name: str, count: int) -> None:
         """Raise if the step `name` may not begin, after `count` others of its task."""

@@ -52,6 +52,14 @@ FOUND = {
     ),
     "an early result": ((Run("run1"), Run("run2")), [Act("signal", name="run2", value="no")]),
     "a reply after a cancel": ((Step("a", (Ask(3),)),), [Act("cancel")]),
+    "an outage after a step's call, and a cancel": (
+        (Try((Step("a", (Charge(10),), undo=True),), "Declined", final=(Step("b"), Step("c"))),),
+        [Act("outage", at=6, seconds=5), Act("cancel", at=10)],
+    ),
+    "an outage after a step's call, and a fallback": (
+        (Try((Step("a", (Charge(10),), undo=True),), "Exception", (Step("b"),)),),
+        [Act("outage", at=6, seconds=5)],
+    ),
     "an alias": ((Step("a", shape="alias"), Step("b", shape="generated aliases")), []),
     "agents in two steps": ((Step("a", (Agent(),)), Step("b", (Agent(),))), []),
     "two agents in one step": ((Step("a", (Agent(10), Agent())),), []),
@@ -89,6 +97,7 @@ FOUND = {
 
 
 @pytest.mark.certifies(3661, 3662)
+@pytest.mark.certifies(4670)
 @pytest.mark.parametrize("name", FOUND)
 def test_a_story_that_has_found_a_fault(name):
     program, acts = FOUND[name]
