@@ -144,3 +144,18 @@ def _text(error: BaseException) -> str:
         return str(error).encode(errors="replace")[:MAX_BYTES].decode(errors="ignore")
     except Exception:
         return ""
+
+
+def with_causes(error: BaseException) -> list[BaseException]:
+    """Return the error, those in its groups, and those that it was raised from.
+
+    `__context__` does not count: the fallback for an error may fail too, inside its `except`.
+    """
+    found: dict[int, BaseException] = {}
+    todo = [error]
+    while todo:
+        if id(one := todo.pop()) not in found:
+            found[id(one)] = one
+            todo += one.exceptions if isinstance(one, BaseExceptionGroup) else ()
+            todo += [one.__cause__] if one.__cause__ else []
+    return list(found.values())

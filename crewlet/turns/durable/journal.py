@@ -18,13 +18,14 @@ from actors.retry import retry_until_answered
 from crewlet.broker.coordination.store import Store
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.queue.decode import event_of, root_of_message
-from crewlet.errors import PublishUnknown, StepFailed, StorageFull, StoreUnavailable
+from crewlet.errors import CrewletError, PublishUnknown, StepFailed, StorageFull, StoreUnavailable
 from crewlet.events import Event, encode
 from crewlet.events.bodies.tasks import tasks_of
 from crewlet.events.ids import is_named
-from crewlet.turns.contract.outcomes import Interrupted, Unusable, errors_in, reason_of
+from crewlet.turns.contract.outcomes import Interrupted, Unusable, reason_of
 from crewlet.turns.contract.turn import Nak, Outcome
 from crewlet.turns.durable.cache import StepCache
+from crewlet.turns.durable.errors import with_causes
 from crewlet.turns.durable.rows import MAX_STEPS, StepRow, StoredStep, TaskSteps, read_steps
 from crewlet.turns.pending import PendingTurn
 
@@ -39,6 +40,10 @@ _UNANSWERED: Final = (StoreUnavailable, PublishUnknown, Unavailable)
 
 class StepDamaged(StepFailed):
     """A stored row of the task cannot be read. The task becomes a dead letter at once."""
+
+
+class StepUnanswered(StoreUnavailable):
+    """An outage has ended a step's function. That uses an attempt, because it may not pass."""
 
 
 class StepStore(Struct, frozen=True):
@@ -135,17 +140,20 @@ class Journal:
             self.failure = self.failure or StoreUnavailable(str(error))
             raise self.failure from error
 
-    def note_outage(self, error: BaseException) -> bool:
+    def note_outage(self, name: str, error: BaseException) -> bool:
         """If an outage has ended a step's function, keep it as the failure and return True.
 
         The step may have had its effect, and the next attempt runs it again. So no fallback may
-        begin. An unreadable row is no outage, because a retry would find it again.
+        begin.
         """
-        for one in errors_in(error):
-            if isinstance(one, _UNANSWERED) and not isinstance(one, UnreadableRow):
-                self.failure = self.failure or StoreUnavailable(str(one))
-                return True
-        return False
+        causes = with_causes(error)
+        if any(isinstance(one, CrewletError) and one.id for one in causes):
+            return False  # the handler's own `Client` has failed to reach some other node
+        outage = next((one for one in causes if isinstance(one, _UNANSWERED)), None)
+        if outage is not None:
+            text = f"the step {name!r} was interrupted: {outage}"
+            self.failure = self.failure or StepUnanswered(text)
+        return outage is not None
 
     def check(self, name: str, count: int) -> None:
         """Raise if the step `name` may not begin, after `count` others of its task."""
@@ -180,6 +188,8 @@ class Journal:
                 return Nak(reason_of(str(self.failure)), retry=False)
             case StepFailed():
                 return Unusable(reason_of(str(self.failure)))
+            case StepUnanswered():
+                return Nak(reason_of(str(self.failure)))
             case StoreUnavailable():
                 return Interrupted(
                     reason_of(f"its steps are unavailable: {self.failure}"), STORE_RETRY_S

@@ -35,7 +35,7 @@ from crewlet.errors import CrewletError, StepFailed
 from crewlet.turns.contract.outcomes import errors_in, raised, reason_of
 from crewlet.turns.contract.step import HANDLER_TASK
 from crewlet.turns.contract.turn import Nak
-from crewlet.turns.durable.errors import StoredError, rebuilt, stored_error
+from crewlet.turns.durable.errors import StoredError, rebuilt, stored_error, with_causes
 from crewlet.turns.durable.journal import Journal, StepDamaged
 from crewlet.turns.durable.rows import TaskSteps
 from crewlet.turns.durable.subtasks import YIELDS_TO_FIRST_STEP, Subtask, ancestors, is_cancelling
@@ -320,15 +320,4 @@ def _has_ended_with(subtask: Subtask, error: BaseException) -> bool:
 
 
 def _causes(error: BaseException) -> set[int]:
-    """Return the `id` of the error, of those in its groups, and of those that it was raised from.
-
-    `__context__` does not count: the fallback for an error may fail too, inside its `except`.
-    """
-    found: set[int] = set()
-    todo = [error]
-    while todo:
-        if id(one := todo.pop()) not in found:
-            found.add(id(one))
-            todo += one.exceptions if isinstance(one, BaseExceptionGroup) else ()
-            todo += [one.__cause__] if one.__cause__ else []
-    return found
+    return {id(one) for one in with_causes(error)}

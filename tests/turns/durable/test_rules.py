@@ -201,6 +201,29 @@ def test_an_error_that_leaves_after_a_later_step_fails_at_once_until_a_retry(bro
     play(handler, test, broker, tmp_path)
 
 
+@pytest.mark.certifies(4670)
+@pytest.mark.parametrize("task_id", ["", "of a client"])
+def test_no_fallback_follows_an_outage_of_this_node_also_if_it_is_wrapped_and_lasts(task_id):
+    async def handler(shop, turn):
+        def card(key):
+            outage = StoreUnavailable("down")
+            outage.id = task_id
+            raise OSError("not paid") from outage
+
+        with suppress(OSError):
+            return await turn.step("card", card)
+        return await turn.step("invoice", lambda key: "invoiced")
+
+    async def test(shop):
+        if task_id:
+            assert await shop.far.request("dev", "x") == "invoiced"
+        else:
+            with pytest.raises(TaskFailed, match="the step 'card' was interrupted: down"):
+                await shop.far.request("dev", "x")
+
+    play(handler, test)
+
+
 @pytest.mark.certifies(3608)
 def test_an_error_is_forgotten_if_no_later_step_has_finished_or_it_is_the_nodes_own():
     async def handler(shop, turn):
