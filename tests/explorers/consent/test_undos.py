@@ -12,6 +12,7 @@ from crewlet.storage.statelog.service import StateLogService
 from tests.explorers.consent.observer import Fault
 from tests.explorers.consent.story import Story
 from tests.explorers.consent.test_table import outcome
+from tests.explorers.consent.undos import NOTICED_WITHIN_S, REVERT
 from tests.features.landing.forge.rig import sh
 
 pytestmark = pytest.mark.real
@@ -118,3 +119,22 @@ def test_a_kill_after_any_step_leaves_one_revert_or_none_and_a_repeat_ends_it(mo
             assert not story.world.requests, steps
         assert seen == {0, 1} and steps > 30
         print(f"killed after each of {steps - 1} steps")
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("is_moved", [False, True])
+def test_a_git_revert_is_noticed_beside_a_similar_file_and_a_move_is_none(is_moved):
+    with Story("auto") as story:
+        for _ in range(2):
+            story.file("ada", assignee="dev")
+        story.settle()
+        if is_moved:
+            blob = "$(git rev-parse main:ENG-1.1.txt)"
+            move = f"git update-index --add --cacheinfo 100644,{blob},ENG-1.0.txt"
+            script = REVERT.format(by="ada", files=f"ENG-1.1.txt; {move}")
+            story._undone.add("ENG-1")  # the oracle knows work by its file's name
+            sh(story.world.origin, script)
+            story.wait(NOTICED_WITHIN_S)
+        else:
+            story.git_revert("ada", "ENG-1")
+        assert ("undone" in story.read("work.show", key="ENG-1")[0]) != is_moved

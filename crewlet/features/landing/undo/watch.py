@@ -139,9 +139,11 @@ class _Search(Struct, frozen=True):
         unnamed = [one for one in merges if one.commit not in named][:MAX_COMPARED]
         for merge in (*(one for one in merges if one.commit in named), *unnamed):
             span = await change_of(self.repository, merge, self.tip)
-            is_named = merge.commit in named
-            if span is not None and await self._is_reverted(merge, span, is_named=is_named):
-                commit = _reverting_commit(suspects[merge.commit], new)
+            commit = _reverting_commit(suspects[merge.commit], new)
+            if span is not None and (
+                await self._is_reverted(merge, span, is_named=merge.commit in named)
+                or await self._is_exact_revert(commit, span, new)
+            ):
                 own, _ = await self.repository.commits(span.before, span.after)
                 reverts_of_own = (named[one.id] for one in reversed(own) if one.id in named)
                 await self._record_undo(merge, span, commit.id, next(reverts_of_own, commit))
@@ -195,6 +197,21 @@ class _Search(Struct, frozen=True):
             return result == AppliedTree(await tree_of(self.repository, self.tip))
         parents = await parents_of(self.repository, merge.commit) or []
         return is_named and span.before in parents
+
+    async def _is_exact_revert(
+        self, commit: LoggedCommit, span: Span, new: Sequence[LoggedCommit]
+    ) -> bool:
+        """Whether the commit only takes the change out, and no later one touches its files.
+
+        At the tip, git may take a deleted file for renamed, if other work has added a similar one.
+        """
+        if any(one.lines.keys() & commit.lines.keys() for one in new[: new.index(commit)]):
+            return False
+        parents = await parents_of(self.repository, commit.id)
+        if not parents:
+            return False
+        result = await applied(self.repository, parents[0], [span.reversed])
+        return result == AppliedTree(await tree_of(self.repository, commit.id))
 
     async def _record_undo(
         self, merge: Merge, span: Span, commit: str, revert: LoggedCommit
