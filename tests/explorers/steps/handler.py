@@ -133,6 +133,9 @@ class Model(Adapter):
         return None
 
 
+MOST_CALLS = 20
+
+
 class Releaser(Adapter):
     """An agent whose call needs approval. It calls again until that is made or refused."""
 
@@ -153,6 +156,9 @@ class Releaser(Adapter):
                 self._world.wrong.append(f"{self._amount} is of unknown outcome before any answer")
             if told and (told[-1].startswith("receipt") or "not approve" in told[-1]):
                 return "yes" if told[-1].startswith("receipt") else "no"
+            if len(told) >= MOST_CALLS:
+                self._world.wrong.append(f"{self._amount} is neither made nor refused: {told[-1]}")
+                return "no"
             call = Call(f"{own}{len(told)}", RELEASE.name, json.dumps({"amount": self._amount}))
             await run.answered("", [call], None)
             await run.call(call)

@@ -311,7 +311,7 @@ class Story:
                 await self._call(Act("signal", name=name, value="at last"), world)
                 await asyncio.sleep(0.1)
         results: dict[str, Result | None] = {}
-        for _ in range(len(self.names) + 2):
+        for _ in range(len(self.names) + 2 + sum(act.what == "block" for act in self.acts)):
             await self._settle()
             for one, world in itertools.product(self.names.values(), self.worlds.values()):
                 for _ in one.calls if isinstance(one, p.Approval) else ():
@@ -336,6 +336,8 @@ class Story:
         return wrong
 
     def _longest_wait_s(self) -> float:
+        if any(member.process.blocked_until for member in self._members):
+            return 600  # a held turn may still open a request, which would expire unanswered
         fields = itertools.product(self.names.values(), ("seconds", "timeout_s", "sleep_s"))
         times = [getattr(one, field, 0) for one, field in fields]
         return max([600, *filter(None, times)]) if any(t and t > DAY_S for t in times) else 600
