@@ -25,7 +25,7 @@ from crewlet.turns.contract.step import BegunStep, StepCall, Undo, decoded
 from crewlet.turns.contract.turn import Outcome
 from crewlet.turns.contract.waits import OpenWait, WaitRequest
 from crewlet.turns.durable.attempt import AttemptSteps, StepContext, is_interrupted
-from crewlet.turns.durable.journal import Journal
+from crewlet.turns.durable.journal import Journal, StepUnanswered
 from crewlet.turns.durable.rows import TaskSteps
 from crewlet.turns.durable.waits import values_of
 from crewlet.turns.pending import PendingTurn
@@ -115,6 +115,8 @@ async def undo_all(
         if failure and not is_last:
             return failure
         first_failure = first_failure or failure
+        if isinstance(journal.failure, StepUnanswered):  # it would stop the other steps' undos
+            journal.failure = None
     finished = {
         key: await journal.read(steps, key, names[key]) for key in names.keys() & steps.keys
     }

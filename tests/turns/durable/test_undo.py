@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from crewlet import Nak, Suspend
-from crewlet.errors import TaskFailed
+from crewlet.errors import StoreUnavailable, TaskFailed
 from crewlet.turns.durable.rows import STEPS
 from tests.node.tasks.fleet import BROKERS
 from tests.turns.durable.shop import play
@@ -212,7 +212,7 @@ def test_a_step_that_the_handlers_own_timeout_has_cut_is_finished_and_undone(goe
     play(handler, test)
 
 
-def paying(outages):
+def paying(outages, error):
     """A crash cuts the first call of `pay`, and so many later ones raise."""
 
     async def handler(shop, turn):
@@ -221,7 +221,7 @@ def paying(outages):
             if shop.calls["pay"] == 1:
                 await asyncio.Future()
             if shop.calls["pay"] <= 1 + outages and not shop.go.is_set():
-                raise ConnectionError("the bank is down")
+                raise error("the bank is down")
             return "receipt"
 
         await turn.step("hotel", shop.effect("hotel"), undo=shop.undo("hotel"))
@@ -259,7 +259,9 @@ def test_an_interrupted_step_whose_repeat_raises_is_not_taken_for_undone(cancel,
         assert ((await shop.far.status("dev", "a")).reason, shop.undone) == ("cancelled", undone)
         assert len(set(shop.keys["pay"])) == 1
 
-    play(paying(outages), test)
+    play(paying(outages, ConnectionError), test)
+    if cancel == "before the repeat":
+        play(paying(outages, StoreUnavailable), test)
 
 
 @pytest.mark.certifies(3616)
