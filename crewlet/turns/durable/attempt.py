@@ -26,7 +26,7 @@ from crewlet.turns.contract.outcomes import Unanswered, Unusable, errors_in, rea
 from crewlet.turns.contract.step import HANDLER_TASK, BegunStep, Steps, Undo, current_step, step_key
 from crewlet.turns.contract.turn import Defer, Misconfigured, Nak, Outcome, Suspend, Unavailable
 from crewlet.turns.contract.waits import ConsultRefused, OpenWait, Waiting, WaitRequest, wait_run_id
-from crewlet.turns.durable.journal import Journal, StepUnanswered, event_key
+from crewlet.turns.durable.journal import Journal, event_key
 from crewlet.turns.durable.passed import PassedErrors
 from crewlet.turns.durable.pausing import PauseTracker
 from crewlet.turns.durable.races import NOT_ENDED, Races, is_racer
@@ -233,7 +233,7 @@ class AttemptSteps(Steps):
             # The step's agent waits for a person. That is no failure, so no fallback may begin.
             self.note_request(step.key, error.outcome.run_id)
             self._pausing.begin()
-        elif not step.is_undo and not isinstance(self.journal.failure, StepUnanswered):
+        elif not step.is_undo and self.journal.failure is None:
             ended_at = self._racers.get(step.key)
             self._errors.received(self._rows[step.task], step.name, error, ended_at)
 

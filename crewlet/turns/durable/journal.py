@@ -147,9 +147,11 @@ class Journal:
         begin.
         """
         causes = with_causes(error)
-        if any(isinstance(one, CrewletError) and one.id for one in causes):
-            return False  # the handler's own `Client` has failed to reach some other node
-        outage = next((one for one in causes if isinstance(one, _UNANSWERED)), None)
+        # An error with an `id` is from the handler's own `Client`, and about some other node.
+        of_clients = (one for one in causes if isinstance(one, CrewletError) and one.id)
+        foreign = {id(cause) for one in of_clients for cause in with_causes(one)}
+        own = (one for one in causes if id(one) not in foreign)
+        outage = next((one for one in own if isinstance(one, _UNANSWERED)), None)
         if outage is not None:
             text = f"the step {name!r} was interrupted: {outage}"
             self.failure = self.failure or StepUnanswered(text)

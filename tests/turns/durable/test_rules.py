@@ -208,7 +208,9 @@ def test_no_fallback_follows_an_outage_of_this_node_also_if_it_is_wrapped_and_la
         def card(key):
             outage = StoreUnavailable("down")
             outage.id = task_id
-            raise OSError("not paid") from outage
+            other = StoreUnavailable("far away")
+            other.id = "of another client"
+            raise OSError("not paid") from ExceptionGroup("both", [outage, other])
 
         with suppress(OSError):
             return await turn.step("card", card)
