@@ -149,7 +149,8 @@ class AttemptSteps(Steps):
         await self.journal.keep_event(steps, event)
         key = f"{row_key}.begun-{steps.tries(row_key, 'begun')}"
         value = msgspec.json.encode(event.id)
-        await self.journal.add(steps, key, self.journal.row(steps, name), value)
+        row = self.journal.row(steps, name, number=len(steps.keys))
+        await self.journal.add(steps, key, row, value)
         try:
             self._context.checkpoint()  # a cancel may have been confirmed during these writes
         except TurnStopped:

@@ -93,7 +93,8 @@ class StepRow(Struct, frozen=True, omit_defaults=True):
     - `value` is the row's value as JSON, if that has at most INLINE_BYTES.
     - `parts` names, in order, the rows that hold a larger value.
     - `data` is set only in such a row, and is its piece of the JSON.
-    - `number` counts the task's steps that had finished before this one.
+    - `number` counts the task's steps that had finished before this one. In a row `begun-N` it
+      counts the task's rows, so that it also orders steps that have not finished.
     - `since` and `call` are set for a signal: its task's SINCE, and the id of its sender's call.
     - `root` is that of the turn that has written the row, as in the ledger.
     """

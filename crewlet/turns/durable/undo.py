@@ -26,7 +26,7 @@ from crewlet.turns.contract.turn import Outcome
 from crewlet.turns.contract.waits import OpenWait, WaitRequest
 from crewlet.turns.durable.attempt import AttemptSteps, StepContext, is_interrupted
 from crewlet.turns.durable.journal import Journal, StepUnanswered
-from crewlet.turns.durable.rows import TaskSteps
+from crewlet.turns.durable.rows import StepRow, TaskSteps
 from crewlet.turns.durable.waits import values_of
 from crewlet.turns.pending import PendingTurn
 
@@ -95,22 +95,21 @@ async def undo_all(
 ) -> Outcome | None:
     """Call the undo of each step, the latest first. Return None, or why the turn must be retried.
 
-    Interrupted steps run again first. If one fails, nothing is undone, unless the attempt
-    `is_last`: then the other steps are still undone.
+    Interrupted steps run again first, in the order in which they began. If one fails, nothing is
+    undone, unless the attempt `is_last`: then the other steps are still undone.
     Raises TurnStopped, and the failures of the attempt's journal.
     """
     journal = attempt.journal
     steps = await journal.of(task)
-    names = {
-        key: (await journal.read(steps, f"{key}.begun-0", "")).row.name for key in to_undo(steps)
-    }
+    begun = {key: (await journal.read(steps, f"{key}.begun-0", "")).row for key in to_undo(steps)}
+    names = {key: row.name for key, row in begun.items()}
     if lost := [name for key, name in names.items() if key not in found]:
         return nak(f"cannot undo the step {lost[0]!r}: the handler did not come to its `undo=`")
     deadline = asyncio.get_running_loop().time() + within_s
     # A repeat that hangs in the last attempt must leave time to undo the other steps.
     repeats_end = deadline - within_s / 2 if is_last else deadline
     first_failure = None
-    for key in sorted(names.keys() - steps.keys):
+    for key in _in_order({key: row for key, row in begun.items() if key not in steps.keys}):
         failure = await _run_again(attempt, steps, names[key], found[key], repeats_end)
         if failure and not is_last:
             return failure
@@ -120,9 +119,7 @@ async def undo_all(
     finished = {
         key: await journal.read(steps, key, names[key]) for key in names.keys() & steps.keys
     }
-    for _, _, key in sorted((one.row.number, one.row.at, key) for key, one in finished.items())[
-        ::-1
-    ]:
+    for key in reversed(_in_order({key: one.row for key, one in finished.items()})):
         name = names[key]
         step = await attempt.begin_undo(steps, name)
         call = partial(_call_undo, found[key], name, finished[key].value)
@@ -135,6 +132,11 @@ async def undo_all(
             failure = nak(f"the undo of the step {name!r} failed: {raised(error).reason}")
             return blocked_by(error) or failure
     return first_failure
+
+
+def _in_order(rows: Mapping[str, StepRow]) -> list[str]:
+    """Return the keys, the earliest row first. Times only break ties, because clocks may differ."""
+    return sorted(rows, key=lambda key: (rows[key].number, rows[key].at, key))
 
 
 async def _run_again(

@@ -212,6 +212,32 @@ def test_a_step_that_the_handlers_own_timeout_has_cut_is_finished_and_undone(goe
     play(handler, test)
 
 
+@pytest.mark.parametrize("names", [("card", "bank"), ("bank", "card")])
+@pytest.mark.certifies(3605)
+def test_interrupted_steps_run_again_in_their_order_and_the_latest_is_undone_first(names):
+    async def handler(shop, turn):
+        for name in names:
+
+            async def pay(key, name=name):
+                await asyncio.sleep(3)
+                shop.keys[name].append(key)
+
+            with suppress(TimeoutError):
+                async with asyncio.timeout(2):
+                    await turn.step(name, pay, undo=shop.undo(name))
+        await turn.wait("manager")
+
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a")
+        await shop.waits("a")
+        await shop.far.cancel("dev", "a")
+        assert (await shop.reaches("a", "failed")).reason == "cancelled"
+        first, second = names
+        assert list(shop.calls) == [first, second, f"un-{second}", f"un-{first}"]
+
+    play(handler, test)
+
+
 def paying(outages, error):
     """A crash cuts the first call of `pay`, and so many later ones raise."""
 
