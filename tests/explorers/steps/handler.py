@@ -336,9 +336,12 @@ class Attempt:
 
     async def _step(self, step: p.Step, name: str) -> object:
         shape, value = p.SHAPES.get(step.shape, (None, None))
+        has_left = False
 
         async def function(key: str) -> object:
             self._begin(name)
+            if step.undo and has_left:
+                self._world.repeats.append(name)
             results = [
                 await self._call(call, f"{name}#{place}", key)
                 for place, call in enumerate(step.calls)
@@ -353,6 +356,8 @@ class Attempt:
         except p.Declined:
             self._world.running.discard(name)
             raise
+        finally:
+            has_left = True
 
     def _begin(self, name: str) -> None:
         self._process.check_alive()
@@ -368,6 +373,7 @@ class Attempt:
         ):
             world.interrupted.add(name)
         world.running.add(name)
+        world.begins.append(name)
 
     async def _undo(self, name: str, key: str, value: object) -> None:
         self._process.check_alive()
@@ -378,6 +384,7 @@ class Attempt:
             world.wrong.append(f"the undo of {name} has the key of another effect")
         if name not in world.undone:
             world.undone.append(name)
+        world.begins.append(f"undo {name}")
         await self._effect(f"undo {name}", key)
 
     async def _effect(self, name: str, key: str) -> None:

@@ -81,15 +81,23 @@ def _wrong_signals(world: World) -> Iterator[str]:
 
 
 def _wrong_order(world: World) -> Iterator[str]:
-    """Steps that may run at the same time have no order that the world could see."""
+    """Each undo is that of the latest finished step, and interrupted steps keep their order.
+
+    A step finishes with the last call of its function, which may be a repeat in the undo.
+    Steps that may run at the same time have no order that the world could see.
+    """
     concurrent = {name.split(".")[0] for name in _concurrent(world.program)}
-    undone = [name for name in world.undone if name.split(".")[0] not in concurrent]
-    finished = [name for name, _ in p.statements(world.program) if name in undone]
-    # A step whose repeat has given the handler an error finishes only in the undo, and so last.
-    late = _declined_repeats(world) - world.values.keys()
-    finished.sort(key=lambda name: (name in late) and len(undone) - undone.index(name))
-    if undone != finished[::-1]:
-        yield f"the steps were undone in the order {world.undone}"
+
+    def in_turn(names: list[str]) -> list[str]:
+        return [name for name in dict.fromkeys(names) if name.split(".")[0] not in concurrent]
+
+    repeats = in_turn(world.repeats)
+    if repeats != sorted(repeats, key=world.begins.index):
+        yield f"the interrupted steps ran again in the order {repeats}"
+    last = {name: at for at, name in enumerate(world.begins)}
+    for name, waiting in itertools.combinations(in_turn(world.undone), 2):
+        if last[name] < last[waiting] < world.begins.index(f"undo {name}"):
+            yield f"{name} was undone before the later step {waiting}: {world.begins}"
 
 
 def _concurrent(block: p.Block) -> Iterator[str]:

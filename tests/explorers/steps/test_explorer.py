@@ -160,6 +160,14 @@ def test_a_cancel_after_the_handler_has_gone_past_the_error_of_a_repeat(fails, e
     assert (tally[f"tasks {end}"], tally["undos"]) == (1, undos)
 
 
+@pytest.mark.parametrize(("first", "second"), [("step4", "step7"), ("step7", "step4")])
+def test_a_cancel_finds_two_steps_that_crashes_have_interrupted(first, second):
+    body = (Step("step3"), Step(first, (Charge(20), Effect(fails=2)), undo=True))
+    program = (Try(body, final=(Step(second, undo=True),)),)
+    acts = [Act("fail", 8), Act("crash", 6), Act("decide", 10, value="no")]
+    assert check(program, acts=[*acts, Act("cancel"), Act("crash", 3)])["undos"] == 2
+
+
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_a_seed_finds_nothing(seed):
@@ -220,3 +228,24 @@ def test_the_oracle_takes_an_unknown_outcome_only_of_an_interrupted_step_and_aft
 
     assert not wrong("a#0", "undo a", interrupted={"b"})
     assert wrong("a#0", interrupted={"b"}) and wrong("a#0", "undo a", interrupted=set())
+
+
+@pytest.mark.parametrize(
+    ("begins", "repeats", "is_right"),
+    [
+        ("a,b,undo b,undo a", "", True),
+        ("a,b,undo a,undo b", "", False),
+        ("a,b,a,undo a,undo b", "a", True),
+        ("a,b,a,undo b,undo a", "a", False),
+        ("a,b,a,b,undo b,undo a", "ab", True),
+        ("a,b,a,b,undo a,undo b", "ab", False),
+        ("a,b,b,a,undo a,undo b", "ba", False),
+        ("a,b,b,undo a,b,undo b", "bb", True),  # the last attempt, and the dead letter's retry
+    ],
+)
+def test_the_oracle_wants_the_step_that_finished_last_undone_first(begins, repeats, is_right):
+    program = (Step("a", undo=True), Step("b", undo=True))
+    world = seen(program, "a#0", "b#0", "undo a", "undo b", cancel_sent=True)
+    world.begins, world.repeats = begins.split(","), list(repeats)
+    world.undone = [one[-1] for one in world.begins if one.startswith("undo")]
+    assert (not judge(world, Result("cancelled"))) == is_right

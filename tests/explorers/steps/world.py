@@ -46,6 +46,10 @@ class World:
     ended_by_cancel: bool = False
     """A call of `cancel` has replied that the task has ended as cancelled."""
     undone: list[str] = field(default_factory=list)
+    begins: list[str] = field(default_factory=list)
+    """Each call of a step's function, and as `undo NAME` each of its undo, in their order."""
+    repeats: list[str] = field(default_factory=list)
+    """The steps whose function the node has called itself, in order to undo them."""
     wrong: list[str] = field(default_factory=list)
     """Faults that show at once, such as a sleep that ends early."""
 
