@@ -19,7 +19,7 @@ import msgspec
 
 from actors.fleet.lease import Fenced
 from crewlet.broker.queue.decode import event_of
-from crewlet.errors import CrewletError, StepFailed, TurnStopped
+from crewlet.errors import CrewletError, StepFailed, StoreUnavailable, TurnStopped
 from crewlet.events import Event
 from crewlet.events.ids import derived_id
 from crewlet.turns.contract.outcomes import Unanswered, Unusable, errors_in, reason_of
@@ -75,6 +75,8 @@ class AttemptSteps(Steps):
         self._noted: set[str] = set()  # the idempotency keys of the calls with a row `begun-N`
         self._racers: dict[str, datetime | None] = {}
         """The steps that have begun in a race, by idempotency key, and when each has raised."""
+        self._outer: dict[str, str] = {}
+        """The step around each inner one whose outcome is not known yet, by idempotency keys."""
         self._open: dict[str, OpenWait] = {}  # the waits that lack their value, by name
         self._one_ended = asyncio.Event()
         self._has_run_a_step = False
@@ -105,6 +107,8 @@ class AttemptSteps(Steps):
             if undo is not None and not is_interrupted(steps, row_key):
                 await self._note_call(steps, name, row_key)
                 self._noted.add(key)
+            if outer := current_step():
+                self._outer[key] = outer.key
             return self._run(BegunStep(task, name, key), f"runs the step {name}")
 
     @contextmanager
@@ -192,6 +196,8 @@ class AttemptSteps(Steps):
         steps = self._rows[step.task]
         key = steps.key_of(step.name) + (".undone" if step.is_undo else "")
         try:
+            if outage := self._outage_inside(step):
+                raise outage
             async with self._ending(step) as at:
                 row = self.journal.row(
                     steps,
@@ -203,6 +209,7 @@ class AttemptSteps(Steps):
                 )
                 stored = await self.journal.add(steps, key, row, value)
                 self._errors.finished(key)
+                self._outer.pop(step.key, None)
             return stored.value
         finally:
             self._leave(step)
@@ -211,7 +218,10 @@ class AttemptSteps(Steps):
         try:
             # A call that was cancelled, or met an outage, may have had its effect. So it counts as
             # interrupted.
-            if isinstance(error, Exception) and not self.journal.note_outage(step.name, error):
+            if isinstance(error, Exception) and not (
+                self.journal.note_outage(step.name, error) or self._outage_inside(step)
+            ):
+                self._outer.pop(step.key, None)
                 async with self._ending(step) as at:
                     if at is not None:
                         self._racers[step.key] = at
@@ -219,6 +229,17 @@ class AttemptSteps(Steps):
                         await self._note_failure(self._rows[step.task], step.name)
         finally:
             self._leave(step)
+
+    def _outage_inside(self, step: BegunStep) -> StoreUnavailable | None:
+        """Return the outage that has interrupted a step inside this one, and so this one too.
+
+        Its function may have caught that. If its result were stored, no retry would reach the
+        inner step, whose effect may have happened.
+        """
+        failure = self.journal.failure
+        if isinstance(failure, StoreUnavailable) and step.key in self._outer.values():
+            return failure
+        return None
 
     def _ending(self, step: BegunStep) -> AbstractAsyncContextManager[datetime | None]:
         if step.key not in self._racers:

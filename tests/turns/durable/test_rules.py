@@ -15,7 +15,8 @@ from crewlet.broker.coordination.unreadable import still_unreadable
 from crewlet.common.task_arguments import task_text
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, StoreUnavailable, TaskFailed
-from crewlet.turns.durable.rows import STEPS
+from crewlet.turns.durable.journal import MAX_STORE_TRIES
+from crewlet.turns.durable.rows import STEPS, TaskSteps
 from crewlet.turns.runs.early import EARLY, erase_unclaimed
 from tests.agents.sessions import Board
 from tests.node.tasks.fleet import BROKERS
@@ -222,6 +223,69 @@ def test_no_fallback_follows_an_outage_of_this_node_also_if_it_is_wrapped_and_la
         else:
             with pytest.raises(TaskFailed, match="the step 'card' was interrupted: down"):
                 await shop.far.request("dev", "x")
+
+    play(handler, test)
+
+
+@pytest.mark.certifies(4670)
+@pytest.mark.parametrize("outer", ["returns", "raises"])
+@pytest.mark.parametrize("outage", ["in the function", "in the write"])
+def test_no_fallback_follows_an_outage_that_the_step_around_has_caught(outage, outer, monkeypatch):
+    add = TaskSteps.add
+    failures = iter(range(MAX_STORE_TRIES if outage == "in the write" else 0))
+
+    async def flaky_add(steps, key, new, fence):
+        if new.row.name == "card" and next(failures, None) is not None:
+            raise StoreUnavailable("down")
+        return await add(steps, key, new, fence)
+
+    async def handler(shop, turn):
+        def card(key):
+            shop.keys["card"].append(key)
+            if outage == "in the function" and shop.calls["card"] == 1:
+                raise StoreUnavailable("down")
+            return "paid"
+
+        async def pay(key):
+            with suppress(Exception):
+                return await turn.step("card", card)
+            if outer == "raises":
+                raise OSError("not paid")
+            return None
+
+        with suppress(OSError):
+            if paid := await turn.step("pay", pay):
+                return paid
+        return await turn.step("invoice", shop.effect("invoice", "invoiced"))
+
+    async def test(shop):
+        assert await shop.far.request("dev", "x") == "paid"
+        assert shop.calls == {"card": 2}
+
+    monkeypatch.setattr(TaskSteps, "add", flaky_add)
+    play(handler, test)
+
+
+@pytest.mark.certifies(4670)
+def test_a_step_whose_inner_step_an_outage_has_cut_is_undone_whatever_it_has_raised():
+    async def handler(shop, turn):
+        async def card(key):
+            shop.keys["card"].append(key)
+            if shop.calls["card"] == 1:
+                await shop.far.cancel("dev", "a")
+                raise StoreUnavailable("down")
+
+        async def pay(key):
+            with suppress(Exception):
+                return await turn.step("card", card)
+            raise OSError("not paid")
+
+        await turn.step("pay", pay, undo=shop.undo("pay"))
+
+    async def test(shop):
+        await shop.far.send("dev", "x", id="a")
+        assert (await shop.reaches("a", "failed")).reason == "cancelled"
+        assert shop.undone == [("pay", None)]
 
     play(handler, test)
 
