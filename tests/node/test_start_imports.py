@@ -37,3 +37,27 @@ def test_a_node_with_a_python_handler_loads_no_library_for_models_forges_or_chat
     assert all(map(find_spec, UNUSED))
     loaded = subprocess.check_output([sys.executable, "-c", PROGRAM, tmp_path], text=True).split()
     assert not set(UNUSED) & set(loaded)
+
+
+UP = """
+import sys
+from crewlet.cli.entry import main
+
+sys.argv = ["crewlet", "up", "broken.yaml"]
+try:
+    main()
+finally:
+    print(*sys.modules)
+    import rich.text
+    print("importable")
+"""
+
+
+@pytest.mark.quick
+@pytest.mark.real
+def test_up_loads_no_rich_and_leaves_it_to_handlers(tmp_path):
+    (tmp_path / "broken.yaml").write_text("roles: 1")
+    done = subprocess.run([sys.executable, "-c", UP], cwd=tmp_path, capture_output=True, text=True)
+    loaded = done.stdout.split()
+    assert {"structlog", "crewlet.node.node", "importable"} <= set(loaded), done.stderr
+    assert "rich" not in loaded

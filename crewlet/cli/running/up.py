@@ -1,6 +1,8 @@
 """`crewlet up`: run a node in the foreground."""
 
+import importlib
 import os
+import sys
 from pathlib import Path
 
 import click
@@ -81,6 +83,7 @@ def up(
     if out.format != "table":
         out.one(encode({"pid": os.getpid(), "data": str(data.resolve())}))
         quiet = True
+    _import_structlog_without_rich()
     from crewlet.node.console.foreground import run_foreground
 
     if (stopped := stop_was_asked()) is not None:
@@ -90,3 +93,17 @@ def up(
             COMPANY_FILE, node, data, port, quiet, apply=apply, mode=mode, or_demo=True
         )
     return run_foreground(company, node, data, port, quiet, apply=apply, mode=mode)
+
+
+def _import_structlog_without_rich() -> None:
+    """structlog imports rich if it can, which takes a twentieth of the start.
+
+    It needs rich only for tracebacks with local variables, and a node never prints those.
+    """
+    if "rich" in sys.modules:
+        return
+    sys.modules["rich"] = None  # type: ignore[assignment]  # makes the import fail
+    try:
+        importlib.import_module("structlog")
+    finally:
+        del sys.modules["rich"]
