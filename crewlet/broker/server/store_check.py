@@ -321,10 +321,10 @@ class StoreCheck:
         return [path for path in self._folder.glob(f"{_STREAMS}/{pattern}") if path.is_file()]
 
     def _name(self, path: Path) -> str:
-        return path.relative_to(self._folder).as_posix()
+        return "/".join(path.parts[len(self._folder.parts) :])  # `relative_to` is 15 times slower
 
     def _stream(self, path: Path) -> str:
-        return path.relative_to(self._folder).parts[3]
+        return self._name(path).split("/")[3]
 
 
 def damage_in(folder: Path) -> Damage | None:
