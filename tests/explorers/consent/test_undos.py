@@ -138,3 +138,45 @@ def test_a_git_revert_is_noticed_beside_a_similar_file_and_a_move_is_none(is_mov
         else:
             story.git_revert("ada", "ENG-1")
         assert ("undone" in story.read("work.show", key="ENG-1")[0]) != is_moved
+
+
+CHANGES = {
+    "copy": "cp ENG-1.1.txt ENG-9.0.txt",
+    "edited copy": "(cat ENG-1.1.txt; echo x) > ENG-9.0.txt",
+    "other file": "echo Something else > ENG-9.0.txt",
+    "rename": "mv ENG-9.0.txt ENG-8.0.txt",
+    "delete": "rm ENG-1.1.txt",
+    "add": "echo work > ENG-9.0.txt",
+    "delete copy": "rm ENG-9.0.txt",
+}
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("items", [1, 2], ids=["alone", "beside similar work"])
+@pytest.mark.parametrize(
+    ("steps", "is_undone"),
+    [
+        ("copy, delete", False),
+        ("copy, search, delete", False),
+        ("edited copy, delete", False),
+        ("edited copy, search, delete", False),
+        ("copy, rename, search, delete", False),
+        ("delete, add", False),
+        ("delete, search, add", True),  # the base has really been without the work
+        ("other file, delete", True),
+        ("copy, delete copy, delete", True),
+    ],
+)
+def test_a_persons_move_in_two_commits_is_no_revert(steps, is_undone, items):
+    with Story("auto") as story:
+        for _ in range(items):
+            merged(story)
+        story._undone |= {"ENG-1", "ENG-9"}  # the oracle knows work by its file's name
+        sh(story.world.folder, "git clone -q acme/app.git own")
+        for step in (*steps.split(", "), "search"):
+            if step == "search":
+                story.wait(NOTICED_WITHIN_S)
+            else:
+                commit = "git add -A; git commit -qm Tidy; git push -q"
+                sh(story.world.folder / "own", f"{CHANGES[step]}; {commit}")
+        assert ("undone" in story.read("work.show", key="ENG-1")[0]) == is_undone

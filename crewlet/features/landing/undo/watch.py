@@ -135,14 +135,19 @@ class _Search(Struct, frozen=True):
         paths = only_paths({path for one in new for path in one.lines})
         older = await self._log(*first_parent, "--full-diff", new[-1].id, *paths)
         suspects = {one.id: one for one in _suspects(new, older, has_revert=bool(reverts))}
-        merges = await self._merges(suspects) if suspects else []
+        if not suspects:
+            return
+        merges, by_node = await self._merges(suspects)
         unnamed = [one for one in merges if one.commit not in named][:MAX_COMPARED]
         for merge in (*(one for one in merges if one.commit in named), *unnamed):
             span = await change_of(self.repository, merge, self.tip)
             commit = _reverting_commit(suspects[merge.commit], new)
             if span is not None and (
                 await self._is_reverted(merge, span, is_named=merge.commit in named)
-                or await self._is_exact_revert(commit, span, new)
+                or (
+                    await self._is_exact_revert(commit, span, new)
+                    and not await self._was_moved(commit, span, by_node)
+                )
             ):
                 own, _ = await self.repository.commits(span.before, span.after)
                 reverts_of_own = (named[one.id] for one in reversed(own) if one.id in named)
@@ -153,8 +158,9 @@ class _Search(Struct, frozen=True):
         form = (f"-{MAX_COMMITS}", "--format=%x01%H %ct %an%x00%B")
         return list(_read(await self.repository.git("log", *options, *form, *args)))
 
-    async def _merges(self, suspects: dict[str, LoggedCommit]) -> list[Merge]:
-        """Return the merges among the suspects that no undo has dealt with, the newest first."""
+    async def _merges(self, suspects: dict[str, LoggedCommit]) -> tuple[list[Merge], set[str]]:
+        """Return the merges among the suspects that no undo has dealt with, the newest first, and
+        the commits of all the node's merges since the oldest suspect."""
         host, store = self.host, LandingStore(self.host.store)
         # The landings come first: one stays open until its items say that they are undone.
         reverts = [x for x in await store.open() if is_undoing(host, x) and x.state != "failed"]
@@ -175,7 +181,7 @@ class _Search(Struct, frozen=True):
                 and await self._lacks_undo_record(merge)
             ):
                 found.append(merge)
-        return found
+        return found, {last_merge(landing).commit for landing in landings}
 
     async def _lacks_undo_record(self, merge: Merge) -> bool:
         """Whether one of the merge's items has no entry in its history for the merge's undo."""
@@ -212,6 +218,26 @@ class _Search(Struct, frozen=True):
             return False
         result = await applied(self.repository, parents[0], [span.reversed])
         return result == AppliedTree(await tree_of(self.repository, commit.id))
+
+    async def _was_moved(self, commit: LoggedCommit, span: Span, by_node: set[str]) -> bool:
+        """Whether a file that the commit deletes is at another path now, as after an earlier copy.
+
+        A file that one of the merges `by_node` has added is other work, however similar it is.
+        """
+        additions = ("--first-parent", "--diff-merges=first-parent", "-M", "--diff-filter=A")
+        later = await self._log(*additions, "--numstat", self.tip, f"^{span.after}", "--")
+        other_work = {path for one in later if one.id in by_node for path in one.lines}
+
+        async def changed(*options: str, among: Sequence[str] = ()) -> set[str]:
+            diff = ("diff-tree", "-r", "-z", "--name-only", *options, span.after, self.tip, *among)
+            return set((await self.repository.git(*diff)).split("\0")[:-1])
+
+        deleted = await changed("--diff-filter=D") & commit.lines.keys()
+        added = await changed("--diff-filter=A") - other_work - commit.lines.keys()
+        if not (deleted and added):
+            return False
+        renames = ("-M", "--no-rename-empty", "--diff-filter=R")
+        return bool(await changed(*renames, among=only_paths(deleted | added)))
 
     async def _record_undo(
         self, merge: Merge, span: Span, commit: str, revert: LoggedCommit
