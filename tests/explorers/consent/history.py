@@ -167,6 +167,12 @@ class History:
         goals = {link.to for link in self.links[key] if link.is_to_goal}.difference(seen)
         return goal in goals or any(self.was_part(one, goal, (*seen, key)) for one in goals)
 
+    def was_put_below(self, key: str, goal: str, until: float, seen=()) -> bool:
+        """Like `was_part`, but an agent's move counts only before `until`."""
+        links = (x for x in self.links[key] if x.is_to_goal and (x.kind == "part" or x.at < until))
+        goals = {link.to for link in links}.difference(seen)
+        return goal in goals or any(self.was_put_below(x, goal, until, (*seen, key)) for x in goals)
+
     def needs(self, key: str, seen=()) -> set[str]:
         """Return the item with its parts and blockers, at any depth."""
         below = {*self.parts_of(key), *self.items[key].blockers}.difference(seen)

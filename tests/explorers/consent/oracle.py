@@ -175,9 +175,29 @@ class Case:
             for place in self.lineage.keys() & self.history.items.keys()
             for blocker, (by, at) in self.history.items[place].blockers.items()
             if self.history.is_open(blocker)
-            if place == self.place or (blocker not in own and (by in PEOPLE or self.wide))
-            if place == self.place or self.wide or not self._may_wait_for_itself(place, blocker)
+            if place == self.place
+            or self._was_moved_into(place, blocker)
+            or (
+                blocker not in own
+                and (self.wide or (by in PEOPLE and not self._may_wait_for_itself(place, blocker)))
+            )
         }
+
+    def _was_moved_into(self, place: str, blocker: str) -> bool:
+        """An agent's move makes work the blocker's own only if a person links that later."""
+        history = self.history
+        by, at = history.items[place].blockers[blocker]
+        if blocker not in self.goals[1:]:
+            return False
+        if self.wide:
+            until = at if by in PEOPLE and not history.items[blocker].closed_at else 0
+            below = self.goals[: self.goals.index(blocker)]
+            links = (x for one in below for x in history.links[one] if x.until == NEVER)
+            return any(x.kind == "moved by an agent" and x.at > until for x in links)
+        is_plain = by in PEOPLE and not history.work[self.place].disturbed_at
+        return is_plain and not (
+            history.was_part(blocker, place) or history.was_put_below(self.place, blocker, at)
+        )
 
     def _may_wait_for_itself(self, place: str, blocker: str) -> bool:
         """A goal that waits for its parts holds none of them."""

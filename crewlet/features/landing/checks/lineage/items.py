@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from crewlet.company import Company
 from crewlet.features.approvals.grammar import named_keys, read_comment, refused_keys
+from crewlet.features.landing.checks.lineage import blocker_parts
 from crewlet.features.landing.checks.lineage.ancestors import AncestorItem
 from crewlet.features.landing.checks.machine.acts import Act, Effect
 from crewlet.features.landing.checks.machine.consent import Blocker
@@ -23,7 +24,7 @@ from crewlet.features.landing.checks.machine.landing import NEVER
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.work.tracker import eligibility, fields, plans
 from crewlet.features.work.tracker.eligibility import STOPPED
-from crewlet.features.work.tracker.reads.ancestry import Blocking, Change, Mention, Part
+from crewlet.features.work.tracker.reads.ancestry import Blocking, Change, Mention, Part, TracedItem
 from crewlet.features.work.tracker.records import UNDO
 from crewlet.framework.domains.seats import is_agent, is_person
 from crewlet.sources.native import NODE
@@ -208,12 +209,12 @@ def _blockers_in_lineage(
     A goal that blocks the work's very item counts, because that link can only mean "wait".
     """
     own = {one.item.key for one in ancestors if one.relation == "own"}
-    goals = {one.item.key for one in ancestors if one.relation == "goal"}
     return (
         (ancestor, one)
         for ancestor in ancestors
         for one in ancestor.item.blockers
-        if one.key not in own and (ancestor.relation == "own" or one.key not in goals)
+        if one.key not in own
+        if ancestor.relation == "own" or not blocker_parts.has_own_work(one, ancestors)
     )
 
 
@@ -256,13 +257,28 @@ def open_blockers(
             yield blocker, act_of(one.raised, f"(added the blocker {one.key})", company, "stop")
 
 
+def parts_to_trace(ancestors: Sequence[AncestorItem], company: Company) -> Iterator[str]:
+    """Yield the keys of the unfinished parts that may have joined a blocker with the work."""
+    for ancestor, blocker in _blockers_in_lineage(ancestors):
+        if not _waiting(ancestor, ancestors).isdisjoint(one.id for one in blocker.parts):
+            yield from (one.key for one in blocker.parts if not _is_finished(one, company))
+
+
+def _waiting(blocked: AncestorItem, ancestors: Sequence[AncestorItem]) -> set[str]:
+    """Return the ids of the blocked item and of the work's own items."""
+    return {blocked.item.id, *(one.item.id for one in ancestors if one.relation == "own")}
+
+
 def lifted_blockers(
-    ancestors: Sequence[AncestorItem], company: Company, approved_at: datetime
+    ancestors: Sequence[AncestorItem],
+    company: Company,
+    approved_at: datetime,
+    traced: Collection[TracedItem] = (),
 ) -> Iterator[str]:
     """Yield a sentence for each blocker that an agent got rid of without the right.
 
     `approved_at` is the time of the work's last approval. That approval accepts what agents did
-    before it.
+    before it. `traced` has the items of `parts_to_trace`, and all goals above them.
     """
     for ancestor, blocker in _blockers_in_lineage(ancestors):
         is_set_by_person = _is_set_by_person(blocker, company)
@@ -281,8 +297,10 @@ def lifted_blockers(
             yield f"{what}, which {act.by} has closed"
         elif owners := [one for one in blocker.assignees[1:] if is_person(company, one)]:
             yield f"{what}, which an agent has taken from {owners[0]}"
-        elif left := [one.key for one in blocker.parts if not _is_finished(one, company)]:
-            yield f"{what}, which was closed without the work of its part {left[0]}"
+        else:
+            parts = blocker_parts.awaited(blocker, _waiting(ancestor, ancestors), traced)
+            if left := [one.key for one in parts if not _is_finished(one, company)]:
+                yield f"{what}, which was closed without the work of its part {left[0]}"
 
 
 def _act_that_lifted(blocker: Blocking) -> eligibility.Act | None:

@@ -48,10 +48,11 @@ from crewlet.features.landing.checks.storage.acts import (
     key_of,
 )
 from crewlet.features.landing.checks.storage.texts import TEXTS
-from crewlet.features.work.tracker.reads.ancestry import Part
+from crewlet.features.work.tracker.reads.ancestry import Part, TracedItem
 from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE
 from crewlet.storage.history.arguments import ById
+from crewlet.storage.statelog.domain import Rejected
 from crewlet.turns.context import event_of_log
 from crewlet.turns.messages.cancelled import has_cancelled
 
@@ -196,9 +197,10 @@ class LineageReader:
         blockers = [*items.open_blockers(on_items, self._company, claimed)]
         acts += (raising for _, raising in blockers)
         approved_at = landing.last_approval.at if landing.last_approval else NEVER
+        traced = await self._trace(items.parts_to_trace(on_items, self._company))
         reasons = (
             *self._reasons_to_ask,
-            *items.lifted_blockers(on_items, self._company, approved_at),
+            *items.lifted_blockers(on_items, self._company, approved_at, traced),
         )
         return Lineage(
             acts=tuple(acts),
@@ -215,6 +217,14 @@ class LineageReader:
         )
 
     # -- items --------------------------------------------------------------------------
+
+    async def _trace(self, keys: Iterable[str]) -> list[TracedItem]:
+        """Return these items and all goals above them."""
+        found: dict[str, TracedItem] = {}
+        for key in keys:
+            with suppress(Rejected):  # it was purged
+                found |= {one.id: one for one in await self._reads.ancestry(key)}
+        return [*found.values()]
 
     async def _acts_on_item(self, ancestor: AncestorItem) -> list[Act]:
         """Return the acts on the item, those elsewhere that name it, and those on its parts."""
