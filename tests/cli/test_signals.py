@@ -18,7 +18,7 @@ SLOW_IMPORT = """
 import sys, types, importlib.abc, importlib.machinery, time
 class Slow(importlib.abc.MetaPathFinder):
     def find_spec(self, name, path=None, target=None):
-        if name == "crewlet.cli.app":
+        if name == "crewlet.cli.loader":
             print("importing", flush=True)
             while True:
                 time.sleep(0.01)
@@ -87,7 +87,7 @@ def test_a_stop_during_the_imports_is_obeyed(number: signal.Signals, code: int):
 
 
 @pytest.mark.real
-@pytest.mark.parametrize("module", ["crewlet.cli.app", "crewlet.node"])
+@pytest.mark.parametrize("module", ["crewlet.cli.loader", "structlog", "crewlet.node"])
 def test_a_stop_while_an_import_creates_a_class_is_obeyed(module: str):
     with start(WRAPPED_STOP, module, "up") as process:
         assert process.communicate(timeout=60) == (b"", b"")
