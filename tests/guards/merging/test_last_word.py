@@ -146,16 +146,21 @@ def test_if_their_order_is_in_doubt_the_words_end_the_yes():
         return remark(seconds, position=position, thread=2, **more)
 
     comment = replace(YES, position=5, is_own=True)
-    on_item = remark(100, position=5, effect="yes")
+    for_all_earlier = replace(comment, shown_act_ids=None)
+    on_item = remark(100, "ada", position=5, effect="yes")
     copied = copy(60, 5, effect="yes")
     for yes, others, words, ends in [
-        (comment, [], copy(96, 6), False),
-        (comment, [], copy(97, 6), True),
-        (comment, [], copy(99, 0, read_at=at(100)), True),
-        (comment, [copy(60, 5)], copy(70, 6), False),
-        (comment, [copy(60, 4, effect="yes")], copy(70, 6), False),
+        (comment, [], copy(96, 4), False),
+        (comment, [], copy(96, 6), True),  # the item did not have it yet
+        (for_all_earlier, [], copy(96, 6), False),
+        (for_all_earlier, [], copy(97, 6), True),
+        (for_all_earlier, [], copy(99, 0, read_at=at(100)), True),
+        (for_all_earlier, [copy(60, 5)], copy(70, 6), False),
+        (for_all_earlier, [copy(60, 4, effect="yes")], copy(70, 6), False),
         (comment, [on_item], remark(50), True),
-        (comment, [on_item], copy(50, 6), False),
+        (comment, [on_item], copy(50, 6), True),
+        (comment, [on_item], copy(50, 6, by="ada"), False),
+        (for_all_earlier, [on_item], copy(50, 6), False),
         (comment, [copied], copy(60, 0), True),
         (comment, [copied], copy(60, 4), False),
         (comment, [copied], copy(60, 5), False),

@@ -288,6 +288,9 @@ class CheckHooks:
             *hint,
         ]
         if consent.instructions:
+            from crewlet.features.landing.checks.turn.reading import record_instructions
+
+            await record_instructions(turn, consent.instructions)
             rules.append(sentences.INSTRUCTED)
         facts = (state_of(turn).taken_out, sentences.quoted_instructions(consent.instructions))
         return FeatureBriefing(" ".join(rules), "\n\n".join(filter(None, facts)))

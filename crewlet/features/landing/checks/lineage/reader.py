@@ -98,7 +98,7 @@ async def consent_from(
         read |= {one.id: await _with_text(reads.host, landing, one) for one in unread}
         objections = _without_repeats([read.get(one.id, one) for one in objections], landing)
     instructions = [await _with_text(reads.host, landing, one) for one in consent.instructions]
-    lost = [one for one in instructions if not one.text and one.at > landing.instructed_until]
+    lost = [one for one in instructions if not one.text and one.id not in landing.told_act_ids]
     return replace(
         consent,
         objections=tuple(objections),

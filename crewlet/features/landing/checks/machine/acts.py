@@ -170,19 +170,25 @@ def is_later(one: Act, other: Act) -> bool:
             return one.at > other.at
         return not one.position or one.position > other.position
     if one.thread:
-        was_read = one.read_at is not None and one.read_at < other.at
-        was_known = one.position < other.position if has_positions else was_read
-        return not was_known and one.at >= other.at - CLOCK_ERROR
+        return not _was_read_before(one, other) and one.at >= other.at - CLOCK_ERROR
     return one.at > other.at or (one.at == other.at and other.effect == "yes")
+
+
+def _was_read_before(post: Act, other: Act) -> bool:
+    """Whether the node had this post of a forge at the time of `other`."""
+    if post.position and other.position:
+        return post.position < other.position
+    return post.read_at is not None and post.read_at < other.at
 
 
 def could_commenter_see(one: Act, comment: Act) -> bool:
     """Whether the author of `comment` could read all of `one`, an act on the same item.
 
-    The tracker may have only a part of a post from the forge. A person who comments on the forge
-    can still read all of it there.
+    The tracker may have only a part of a post from the forge, or have got it after the comment. A
+    person who comments on the forge can still read all of it there.
     """
-    is_whole = not one.is_cut or bool(one.thread and comment.thread)
+    is_late = bool(one.thread) and comment.review is None and not _was_read_before(one, comment)
+    is_whole = not (one.is_cut or is_late) or bool(one.thread and comment.thread)
     return one.by == comment.by or (is_whole and not one.is_from_elsewhere)
 
 

@@ -117,7 +117,9 @@ class Answered(Input, frozen=True, kw_only=True):
     has_outsider_text: bool = False
     """An outsider has written on the turn's item, which limits the turn's tools."""
     instructed_until: datetime = NEVER
-    """This turn was told of `automerge` and of instructions up to this time."""
+    """This turn was told of the `automerge` of this time."""
+    told_act_ids: tuple[str, ...] = ()
+    """The instructions that this turn was given."""
     automerge: str = ""
     """Who has set `automerge`, with which a claim counts also for work that was stopped."""
 

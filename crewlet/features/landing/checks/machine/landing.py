@@ -295,7 +295,9 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     act_shown_at: dict[str, datetime] = field(default_factory=dict, name="shown")
     """When a person was first shown each act with its whole text, by the act's id."""
     instructed_until: datetime = field(default=NEVER, name="told_at")
-    """The agent was told of `automerge`, and of its giver's instructions, up to this time."""
+    """The agent was told of each `automerge` up to this time."""
+    told_act_ids: tuple[str, ...] = field(default=(), name="told")
+    """The latest instructions that the agent was given. An early one may become known late."""
     has_outsider: bool = False
     """An outsider's turn could write to the checkout."""
     approval: Act | None = field(default=None, name="yes")

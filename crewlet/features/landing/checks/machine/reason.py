@@ -68,7 +68,7 @@ class DoNotMerge(Struct, frozen=True):
 
 
 class InstructAgent(Struct, frozen=True):
-    """Wake the agent with `instructions`. These are all that people gave up to the time `at`.
+    """Wake the agent with `instructions`. `at` is when `automerge` was set.
 
     `automerge` merges only work that the agent has called finished after it has read them.
     """
@@ -177,18 +177,11 @@ def _pending_instructions(landing: Landing, facts: Facts) -> Hold | InstructAgen
         return None
     if consent.has_unread:
         return Hold("unread", f"{landing.seat} to read a new message")
-    instructions = tuple(one for one in consent.instructions if one.at > landing.instructed_until)
-    times = [one.at for one in instructions]
+    instructions = tuple(one for one in consent.instructions if one.id not in landing.told_act_ids)
+    set_at = consent.automerge_at or NEVER
     # If the work is not claimed, the agent is also told once that `automerge` has been set.
-    if (
-        consent.automerge_at is not None
-        and not landing.is_claimed
-        and consent.automerge_at > landing.instructed_until
-    ):
-        times.append(consent.automerge_at)
-    return (
-        InstructAgent(instructions, max(*times, consent.automerge_at or NEVER)) if times else None
-    )
+    is_news = not landing.is_claimed and set_at > landing.instructed_until
+    return InstructAgent(instructions, set_at) if instructions or is_news else None
 
 
 def _ask_unless_auto(landing: Landing, facts: Facts) -> AskPerson | None:

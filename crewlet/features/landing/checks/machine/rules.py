@@ -55,6 +55,7 @@ from crewlet.features.landing.checks.machine.transitions import (
     merged,
     requiring_approval,
     unclaimed,
+    with_agent_told,
     with_check,
     with_claims_applied,
     with_consent,
@@ -221,9 +222,11 @@ def _answered(landing: Landing, input: inputs.Answered) -> Landing:
     # No new claim counts for stopped work.
     new_claim = landing.claimed_commit if landing.is_stopped(input.automerge) else landing.head
     # An earlier claim ends if the agent has been given new instructions since.
-    earlier_claim = (
-        landing.claimed_commit if input.instructed_until <= landing.instructed_until else ""
+    has_news = input.instructed_until > landing.instructed_until or any(
+        id not in landing.told_act_ids for id in input.told_act_ids
     )
+    earlier_claim = "" if has_news else landing.claimed_commit
+    landing = with_agent_told(landing, input.told_act_ids, input.instructed_until)
     new = replace(
         requiring_approval(landing, input.why_needs_person),
         last_turn=input.last_turn,
@@ -233,7 +236,6 @@ def _answered(landing: Landing, input: inputs.Answered) -> Landing:
             replace(one, claimed_state=claims.get(one.id, one.claimed_state)) for one in items
         ),
         claimed_commit={"new": new_claim, "kept": earlier_claim, "lapsed": ""}[input.claim],
-        instructed_until=max(landing.instructed_until, input.instructed_until),
         work=replace(
             landing.work, sent_back=max(landing.work.sent_back, input.last_turn.sent_back)
         ),

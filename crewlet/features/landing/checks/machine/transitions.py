@@ -265,13 +265,23 @@ def _with_objectors(landing: Landing, check_result: CheckResult) -> CheckResult:
     )
 
 
+def with_agent_told(landing: Landing, act_ids: Sequence[str], automerge_at: datetime) -> Landing:
+    """Note that the agent was given these instructions, and told of that `automerge`."""
+    earlier = (id for id in landing.told_act_ids if id not in act_ids)
+    return replace(
+        landing,
+        told_act_ids=(*earlier, *dict.fromkeys(act_ids))[-MAX_SHOWN_ACTS:],
+        instructed_until=max(landing.instructed_until, automerge_at),
+    )
+
+
 def instructing_agent(landing: Landing, instruction: InstructAgent) -> Landing:
     """Wake the agent once with people's instructions, and wait for its new claim.
 
     If it does not claim the work again, the lander asks a person.
     """
     landing = held(
-        replace(landing, instructed_until=instruction.at),
+        with_agent_told(landing, [one.id for one in instruction.instructions], instruction.at),
         Hold("unread", f"{landing.seat} to call it finished"),
     )
     advice = sentences.told_to_claim(landing, instruction.instructions)

@@ -121,6 +121,8 @@ class CheckNote(Struct, kw_only=True, omit_defaults=True):
     sent_back: int = 0
     last_result: CheckResult | None = field(default=None, name="found")
     conflicts: list[str] = field(default_factory=list)
+    told_act_ids: tuple[str, ...] = field(default=(), name="told")
+    """The instructions in the turn's first briefing."""
     is_answered: bool = False
     """An answer has followed the last claim, so that claim is for no later commit."""
     reminded: bool = False

@@ -4,21 +4,26 @@ Work is not merged while a person's comment is unread. And once the agent has re
 must call its work finished again.
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
 
+from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
+from crewlet.agents.conversation.memory.situation import latest_by_topic
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.features.coding.tools.report import was_sent_back
+from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.inputs import ItemRead, Stale
 from crewlet.features.landing.checks.machine.landing import Item
+from crewlet.features.landing.checks.machine.verdict import CheckNote
 from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.features.landing.checks.merging.moves import apply_moves_back
 from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.work.tracker.lookup import item_of, read_item
 from crewlet.framework.feature import Host
 from crewlet.turns.context import confirm
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 
 
 def turn_start(log: ConversationLog) -> datetime:
@@ -50,6 +55,20 @@ async def reading_progress(
     """
     items = await item_for(host, turn, log, key)
     return (len(log.state.event_ids) + was_sent_back(log), *(item.read_position for item in items))
+
+
+async def record_instructions(turn: Turn, instructions: Sequence[Act]) -> None:
+    """Note which instructions the turn's briefing has.
+
+    Only the first briefing counts. A retry may not show a new one, or only after the agent's claim.
+    """
+    if not isinstance(session := state_of(turn).session, AgentSession):
+        return
+    log = session.log
+    if not (log.state.is_accepted or latest_by_topic(log.messages[log.turn_index :])):
+        note = CheckNote.of(log)
+        note.told_act_ids = tuple(one.id for one in instructions)
+        await log.stage(note.row())
 
 
 async def record_reading(controller: LandingController, turn: Turn, log: ConversationLog) -> None:

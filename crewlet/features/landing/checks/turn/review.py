@@ -189,19 +189,18 @@ class AnswerReview:
             may_offer_delegated_work=has_model and self._merger.runner.spec.merges,
             has_outsider_text=bool(await state_of(turn).insiders_limit()),
             instructed_until=self._instructed_until(),
+            told_act_ids=self._note.told_act_ids if self._can_fix else (),
             automerge=self._automerge,
         )
 
     def _instructed_until(self) -> datetime:
-        """Return the time of the last instruction or `automerge` that this turn was told of.
+        """Return the time of the `automerge` that this turn was told of.
 
         Only a model is told. Anything after the turn's start is left out, because a retry of the
         turn may not show it.
         """
-        consent = consent_at_start(self._host, self._turn)
-        times = (*(one.at for one in consent.instructions), consent.automerge_at or NEVER)
-        told = (at for at in times if self._can_fix and at <= turn_start(self._log))
-        return max(told, default=NEVER)
+        at = consent_at_start(self._host, self._turn).automerge_at or NEVER
+        return at if self._can_fix and at <= turn_start(self._log) else NEVER
 
     async def _claim_change(self) -> inputs.ClaimChange:
         """Return what this answer does to the claim; `inputs.Answered` explains the values."""
