@@ -180,3 +180,17 @@ def test_a_persons_move_in_two_commits_is_no_revert(steps, is_undone, items):
                 commit = "git add -A; git commit -qm Tidy; git push -q"
                 sh(story.world.folder / "own", f"{CHANGES[step]}; {commit}")
         assert ("undone" in story.read("work.show", key="ENG-1")[0]) == is_undone
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("reverted", ["-m 1 HEAD~1", "HEAD~1^2"], ids=["merge", "its commit"])
+def test_a_revert_that_names_the_work_counts_beside_a_persons_similar_file(reverted):
+    with Story("auto") as story:
+        merged(story)
+        story._undone.add("ENG-1")
+        sh(story.world.folder, "git clone -q acme/app.git own")
+        copy = f"{CHANGES['copy']}; git add -A; git commit -qm More"
+        revert = f"git revert -n -X no-renames {reverted}; git commit -q --no-edit; git push -q"
+        sh(story.world.folder / "own", f"{copy}; {revert}")
+        story.wait(NOTICED_WITHIN_S)
+        assert "undone" in story.read("work.show", key="ENG-1")[0]

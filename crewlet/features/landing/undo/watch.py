@@ -142,16 +142,22 @@ class _Search(Struct, frozen=True):
         for merge in (*(one for one in merges if one.commit in named), *unnamed):
             span = await change_of(self.repository, merge, self.tip)
             commit = _reverting_commit(suspects[merge.commit], new)
-            if span is not None and (
-                await self._is_reverted(merge, span, is_named=merge.commit in named)
-                or (
-                    await self._is_exact_revert(commit, span, new)
-                    and not await self._was_moved(commit, span, by_node)
-                )
+            if span is None:
+                continue
+            is_named = merge.commit in named
+            is_reverted = await self._is_reverted(merge, span, is_named=is_named)
+            if not (is_reverted or await self._is_exact_revert(commit, span, new)):
+                continue
+            own, _ = await self.repository.commits(span.before, span.after)
+            revert = next((named[one.id] for one in reversed(own) if one.id in named), None)
+            # A commit that calls itself the work's revert is no move, whatever files are similar.
+            if (
+                is_reverted
+                or is_named
+                or revert
+                or not await self._was_moved(commit, span, by_node)
             ):
-                own, _ = await self.repository.commits(span.before, span.after)
-                reverts_of_own = (named[one.id] for one in reversed(own) if one.id in named)
-                await self._record_undo(merge, span, commit.id, next(reverts_of_own, commit))
+                await self._record_undo(merge, span, commit.id, revert or commit)
 
     async def _log(self, *args: str) -> list[LoggedCommit]:
         options = ("-z", "--no-renames", "--no-show-signature", "--ignore-missing")
