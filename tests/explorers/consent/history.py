@@ -262,11 +262,11 @@ class History:
         elif by in PEOPLE:
             if work.pushed > work.merged:  # the next branch starts from that work
                 self.act(by, "lift", blocked, certain=False)
-        elif not (item.given_to in AGENTS and self._is_finished(key)):
+        elif not (item.given_to in AGENTS and self.is_finished(key)):
             # An item without an assignee goes to the lead, and a yes accepts what an agent did.
             acts = (one for one in self._acts_on(key) if one.by in PEOPLE)
             may_be_given = not item.given_to or any(x.kind in ("yes", "automerge") for x in acts)
-            is_doubtful = is_part or (may_be_given and self._is_finished(key))
+            is_doubtful = is_part or (may_be_given and self.is_finished(key))
             self.act(by, "lift", blocked, certain=is_persons and not is_doubtful)
         elif item.assignee != item.given_to or (by in AGENTS and by != item.assignee):
             self.act(by, "lift", blocked, certain=False)
@@ -281,9 +281,9 @@ class History:
     def _acts_on(self, place: str) -> list[Act]:
         return [one for one in self.acts if one.place == place]
 
-    def _is_finished(self, key: str) -> bool:
+    def is_finished(self, key: str) -> bool:
         item, work = self.items[key], self.work[key]
         if item.state in CLOSED and item.closed_by in PEOPLE:
             return True
         is_done = item.state == "done" and work.offered <= work.merged
-        return is_done and all(map(self._is_finished, self.parts_of(key)))
+        return is_done and all(map(self.is_finished, self.parts_of(key)))

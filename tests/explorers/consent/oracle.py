@@ -54,7 +54,7 @@ def why_due(history: History, place: str) -> str:
     for yes in case.unchallenged("yes"):
         if yes.at > max(work.pushed_at, work.disturbed_at, linked_at):
             return f"{yes.by} has said yes"
-    if not work.is_finished or work.disturbed_at or work.merged:
+    if not work.is_finished or work.disturbed_at or work.merged or case.lacks_a_blockers_part():
         return ""
     given = case.unchallenged("automerge")
     for act in case.objections:
@@ -182,6 +182,17 @@ class Case:
                 and (self.wide or (by in PEOPLE and not self._may_wait_for_itself(place, blocker)))
             )
         }
+
+    def lacks_a_blockers_part(self) -> bool:
+        """A goal that an agent has closed is finished only while each of its parts is."""
+        history, items = self.history, self.history.items
+        return any(
+            key != self.place and history.was_part(key, blocker) and not history.is_finished(key)
+            for place in self.lineage.keys() & items.keys()
+            for blocker in items[place].blockers
+            if items[blocker].closed_by not in PEOPLE
+            for key in items
+        )
 
     def _was_moved_into(self, place: str, blocker: str) -> bool:
         """An agent's move makes work the blocker's own only if a person links that later."""

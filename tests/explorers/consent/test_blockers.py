@@ -126,3 +126,33 @@ def test_a_part_that_an_agent_moved_before_the_link_is_the_blockers_own_work(aut
     lead_sets(auto, part, parent=BLOCKER)
     auto.set("ada", goal, blocked_by={"add": [BLOCKER]})
     assert end_of(auto, part) == ""
+
+
+@pytest.mark.parametrize(
+    ("steps", "merges"),
+    [
+        ("in, out, link", False),
+        ("in, link, out", False),
+        ("in, out, link, in", False),
+        ("in, link, deeper", True),
+    ],
+)
+def test_work_that_an_agent_has_moved_out_of_a_blocker_is_not_its_own(auto, steps, merges):
+    file(auto)
+    goals = {"in": BLOCKER, "out": file(auto), "deeper": file(auto, parent=BLOCKER)}
+    part = file(auto, parent=goals["out"])
+    for step in steps.split(", "):
+        if step == "link":
+            auto.set("ada", goals["out"], blocked_by={"add": [BLOCKER]})
+        else:
+            lead_sets(auto, part, parent=goals[step])
+    why = end_of(auto, part)
+    assert not why if merges else "ENG-2 waits for ENG-1" in why
+
+
+def test_a_later_part_of_a_merged_blocker_makes_the_waiting_work_ask(auto):
+    file(auto, "dev")
+    key = file(auto, blocked_by=[BLOCKER])
+    auto.settle()
+    file(auto, parent=BLOCKER)
+    assert "without the work of its part ENG-3" in end_of(auto, key)

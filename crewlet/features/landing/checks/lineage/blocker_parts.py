@@ -14,17 +14,20 @@ from crewlet.features.work.tracker.reads.ancestry import Blocking, Part, TracedI
 def has_own_work(blocker: Blocking, ancestors: Sequence[AncestorItem]) -> bool:
     """Whether the work is a part of the blocker, at any depth.
 
-    An agent's move counts only if a person has linked the blocker afterwards.
+    It must be one now, and also without agents' moves since a person has linked the blocker.
     """
     raised = blocker.raised
     linked_at = raised.at if raised.field == "blocked_by" and not raised.turn else NEVER
-    links = [
-        (one.item.id, goal.goal)
-        for one in ancestors
-        for goal in one.item.goals
+    history = [(one.item.id, goal) for one in ancestors for goal in one.item.goals]
+    now = [(id, goal.goal) for id, goal in history if goal.until is None]
+    when_linked = [
+        (id, goal.goal)
+        for id, goal in history
         if goal.since is None or goal.since < linked_at
+        if goal.until is None or goal.until > linked_at
     ]
-    goals = _reached((one.item.id for one in ancestors if one.relation == "own"), links)
+    own = [one.item.id for one in ancestors if one.relation == "own"]
+    goals = _reached(own, now) & _reached(own, when_linked)
     return any(one.item.key == blocker.key and one.item.id in goals for one in ancestors)
 
 
