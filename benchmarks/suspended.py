@@ -13,7 +13,7 @@ from typing import Final
 
 import psutil
 
-from actors.admin import AdminClient
+from actors.admin import AdminClient, socket_path
 from benchmarks.load import cpu_by_pid
 from benchmarks.report import Report
 from crewlet import AsyncClient
@@ -95,6 +95,9 @@ async def _node(
         sys.executable, "-m", "crewlet", *words, cwd=folder, stdout=asyncio.subprocess.DEVNULL
     )
     try:
+        # A client waits only briefly for a node that has no socket yet.
+        while child.returncode is None and not socket_path(folder / "data").exists():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
         await client.request("dev", "hello", timeout_s=120)
         report.add(subject, "start to the first answer", "s", time.monotonic() - began)
         yield psutil.Process(child.pid)
