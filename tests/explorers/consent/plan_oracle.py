@@ -56,6 +56,8 @@ class Plans:
         for one in filter(self._history.is_open, below):
             self.goals.pop(one, None)
             self._add(one, key, by)
+        if wait := self.waits.get(key):  # its agent is woken to draft that plan
+            self.waits[key] = Wait(wait.since, wait.by)
 
     def clear(self, key: str) -> None:
         for one, (goal, _) in list(self.goals.items()):

@@ -407,3 +407,14 @@ def test_a_plans_automerge_ends_no_words_on_the_other_goal_of_a_part():
         says(story, "lead", "One step.")
         story.answer_plan("ada", GOAL, automerge=True)
         assert outcome(story, OTHER) == "asks"
+
+
+@pytest.mark.quick
+def test_a_waiting_part_that_gets_its_own_plan_wakes_its_agent_to_draft_it():
+    with Story("ask") as story:
+        story.file("ada", assignee="lead", plan=True)
+        story.call("lead", "work_create", title="A part", parent="ENG-1", assignee="dev")
+        story.settle()
+        story.set("ada", "ENG-2", plan=True)
+        assert story.place_of("dev") == "ENG-2"
+        assert "workspace_run" not in story.world.requests["dev"].asked.tools
