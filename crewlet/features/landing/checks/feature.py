@@ -287,10 +287,10 @@ class CheckHooks:
             *claim_again,
             *hint,
         ]
-        if consent.instructions:
-            from crewlet.features.landing.checks.turn.reading import record_instructions
+        from crewlet.features.landing.checks.turn.reading import record_instructions
 
-            await record_instructions(turn, consent.instructions)
+        await record_instructions(turn, consent.instructions)
+        if consent.instructions:
             rules.append(sentences.INSTRUCTED)
         facts = (state_of(turn).taken_out, sentences.quoted_instructions(consent.instructions))
         return FeatureBriefing(" ".join(rules), "\n\n".join(filter(None, facts)))

@@ -22,7 +22,7 @@ from crewlet.features.landing.checks.merging.moves import apply_moves_back
 from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.work.tracker.lookup import item_of, read_item
 from crewlet.framework.feature import Host
-from crewlet.turns.context import confirm
+from crewlet.turns.context import adopted_by, confirm
 from crewlet.turns.contract.turn import Turn, state_of
 
 
@@ -58,16 +58,19 @@ async def reading_progress(
 
 
 async def record_instructions(turn: Turn, instructions: Sequence[Act]) -> None:
-    """Note which instructions the turn's briefing has.
+    """Note which instructions the turn's briefing quotes. One whose text is lost is not told.
 
     Only the first briefing counts. A retry may not show a new one, or only after the agent's claim.
+    A program whose run is adopted got its briefing from an earlier attempt.
     """
-    if not isinstance(session := state_of(turn).session, AgentSession):
+    if adopted_by(turn) or not isinstance(session := state_of(turn).session, AgentSession):
         return
     log = session.log
-    if not (log.state.is_accepted or latest_by_topic(log.messages[log.turn_index :])):
-        note = CheckNote.of(log)
-        note.told_act_ids = tuple(one.id for one in instructions)
+    if log.state.is_accepted or latest_by_topic(log.messages[log.turn_index :]):
+        return
+    note, told = CheckNote.of(log), tuple(one.id for one in instructions if one.text)
+    if told != note.told_act_ids:
+        note.told_act_ids = told
         await log.stage(note.row())
 
 
