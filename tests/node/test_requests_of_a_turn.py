@@ -207,13 +207,10 @@ def test_a_request_with_an_id_costs_seven_messages(tmp_path, monkeypatch):
         async with Node(company, turn=work, data=tmp_path, web=False, admin=False) as node:
             await node.broker._cleanup._search  # the requests of the start
             counted = Counted(node.broker._connection)
-            for number in range(LIST_AFTER + 5):
+            for number in range(LIST_AFTER + 1):
                 counted.clear()
                 assert await node.request("dev", "a", id=str(number)) == "done"
                 await until(lambda: counted.written[PURGE] == 1, 30.0)
-                # On a busy machine a message may miss the waiting consumer, which then fetches it.
-                if number >= LIST_AFTER and FETCH not in counted.read:
-                    break
             del counted.written[PURGE]
             assert counted.read == {"tasks": 1}
             assert (counted.written.total(), counted.broadcast.total(), counted.acks) == (6, 0, 0)

@@ -198,7 +198,9 @@ class SeatStream:
         if position > latest and mailbox_of(topic) is not None:
             self._previous[topic] = latest
             self._latest[topic] = position
-            self.leased.on_message(topic)
+            # The answer to this client's own publish may follow in the same read. If its publisher
+            # runs first, it offers the message, and the mailbox need not fetch it.
+            asyncio.get_running_loop().call_soon(self.leased.on_message, topic)
         elif self._previous.get(topic, latest) < position < latest:
             self._previous[topic] = position  # the answer to a later publish has overtaken it
 
