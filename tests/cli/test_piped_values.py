@@ -6,6 +6,7 @@ import pytest
 
 from crewlet.cli.app import run
 from crewlet.cli.common.exits import Failed
+from crewlet.common.task_arguments import MAX_SIGNAL_BYTES
 
 pytestmark = pytest.mark.certifies(4350)
 
@@ -57,3 +58,11 @@ def test_json_may_begin_with_a_byte_order_mark(sent, line, field, value):
 def test_a_refusal_names_its_cause(sent, capsys, line, piped, cause):
     assert sent(line, piped) == []
     assert cause in capsys.readouterr().err
+
+
+def test_a_signal_that_is_too_long_is_refused_and_never_cut(sent, capsys):
+    for piped in (b"x" * MAX_SIGNAL_BYTES + b"y", b"1" + b" " * MAX_SIGNAL_BYTES + b"2"):
+        assert sent(f"{SIGNAL} --json", piped) == []
+        assert f"at most {MAX_SIGNAL_BYTES} bytes" in capsys.readouterr().err
+    (one,) = sent(f"{SIGNAL} --json", b"1".ljust(MAX_SIGNAL_BYTES))
+    assert one["value"] == 1

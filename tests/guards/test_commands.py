@@ -10,6 +10,7 @@ import pytest
 from crewlet.agents.handlers import command
 from crewlet.agents.processes.process import ChildProcess
 from crewlet.agents.processes.run import KeptChild
+from crewlet.cli.common import node_client
 from crewlet.errors import TurnStopped
 from crewlet.turn import Misconfigured, Nak, Unavailable
 from crewlet.turns.contract.outcomes import TimedOut
@@ -120,3 +121,10 @@ async def test_long_output_keeps_its_head_and_tail_however_it_arrives(chunks):
     for chunk in chunks:
         child.pipe_data_received(1, chunk)
     assert (child.stdout, child.dropped, child.tail) == (b"abc", 2, b"fghi")
+
+
+def test_what_a_call_has_held_is_said_beside_its_output(monkeypatch, capsys, tmp_path):
+    row = b'{"merge_effect": "ENG-1 now waits"}'
+    monkeypatch.setattr(node_client, "_rows", lambda *_, **__: (one for one in [row]))
+    assert list(node_client.ask(tmp_path, "work.comment")) == [row]
+    assert capsys.readouterr() == ("", "crewlet: ENG-1 now waits\n")

@@ -50,17 +50,20 @@ def values(text, **options):
 
 
 @pytest.mark.parametrize("form", FORMS)
+@pytest.mark.quick
 def test_every_form_gives_the_same_rows(form):
     assert values(FORMS[form], encoding=ENCODINGS.get(form, "utf-8")) == ROWS
 
 
 @pytest.mark.parametrize("form", ENCODINGS)
+@pytest.mark.quick
 def test_no_encoding_is_guessed(form):
     with pytest.raises(Rejected, match=r"line \d: .*save it as UTF-8, or name .* `--encoding"):
         values(FORMS[form])
 
 
 @pytest.mark.parametrize("name", ["semicolons-1252.csv", "tabs-utf16.csv"])
+@pytest.mark.quick
 def test_a_file_that_libreoffice_saved(name):
     encoding = {"semicolons-1252.csv": "cp1252", "tabs-utf16.csv": "utf-16"}.get(name, "utf-8")
     rows = values((Path(__file__).parent / "libreoffice" / name).read_bytes(), encoding=encoding)
@@ -75,10 +78,12 @@ def test_a_file_that_libreoffice_saved(name):
 @pytest.mark.parametrize(
     "cell", ["007", "+4930123", "1E5", "12345678901234567890", "1.2.3", "192.168.10.100", "5%"]
 )
+@pytest.mark.quick
 def test_a_code_stays_text(cell):
     assert values(f"a;b\n{cell};x\n1;y\n")[0]["a"] == cell
 
 
+@pytest.mark.quick
 def test_the_user_is_told_of_gaps_and_of_cells_that_keep_a_column_text():
     sheet = read_sheet(b"a,b,c\n1,1,NA\n#N/A,ca. 2,DE\n", Options())
     assert [row.values for row in sheet.rows] == [
@@ -88,14 +93,17 @@ def test_the_user_is_told_of_gaps_and_of_cells_that_keep_a_column_text():
     assert ["'#N/A'" in sheet.notes[0], "'ca. 2'" in sheet.notes[1]] == [True, True]
 
 
+@pytest.mark.quick
 def test_a_json_array_may_follow_a_comment():
     assert values('// exported\n[\n{"a": 1}\n]') == [{"a": 1}]
 
 
+@pytest.mark.quick
 def test_a_single_column_keeps_its_commas():
     assert values("price\n1,5\n2,25\n") == [{"price": 1.5}, {"price": 2.25}]
 
 
+@pytest.mark.quick
 def test_what_can_be_read_in_two_ways_needs_an_option_or_another_column():
     for text, option, wanted in (
         ("a;b\n1.234;x\n", {"decimal": ","}, 1234),
@@ -125,6 +133,8 @@ THIRTY = "".join(f"n,{number}\n" for number in range(30))
         ("price\tshelves\n4.50\t2,3\n19.99\t4\n", {}, [4.5, "2,3"]),
         ("price;shelves\n4.50;2,3\n", {"decimal": "."}, [4.5, "2,3"]),
         ("price;version\n4,50;1.10\n", {"decimal": ","}, [4.5, "1.10"]),
+        ('price,kg\n4.50,"1,05"\n', {}, [4.5, "1,05"]),
+        ("name;price\nMug;4.50\n", {}, ["Mug", 4.5]),
         ("a,b\n1234567890123456.78,1e-999\n", {}, ["1234567890123456.78", "1e-999"]),
         # These show that they are numbers.
         ("a,b\n0.10000000000000001,1.000000000000000056e-01\n", {}, [0.1, 0.1]),
@@ -136,11 +146,13 @@ THIRTY = "".join(f"n,{number}\n" for number in range(30))
         ('name,kg\nMug,"2,3"\nKettle,4\n', {"known": {"kg": "number"}}, ["Mug", 2.3]),
     ],
 )
+@pytest.mark.quick
 def test_no_value_is_changed_by_a_guess(text, options, first):
     assert list(values(text, **options)[0].values()) == first
 
 
 @pytest.mark.certifies(3800)
+@pytest.mark.quick
 def test_the_user_is_told_how_a_comma_was_read():
     text = b'price,rooms,shelves\n4.50,"101,102","2,3"\n'
     assert read_sheet(text, Options()).notes == [
@@ -168,17 +180,20 @@ def test_the_user_is_told_how_a_comma_was_read():
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
+@pytest.mark.quick
 def test_a_bad_file_is_refused_with_its_line(data, why):
     with pytest.raises(Rejected, match=why):
         values(data, known={"n": "integer"})
 
 
+@pytest.mark.quick
 def test_columns_get_distinct_names_and_a_store_keeps_its_types():
     text = "id,Zip,a,a,\n1,12345,yes,y,z\n"
     found = values(text, key=NO_KEY, known={"zip": "text", "a": "boolean"})
     assert found == [{"id 2": 1, "zip": "12345", "a": True, "a 2": "y", "column 5": "z"}]
 
 
+@pytest.mark.quick
 def test_an_export_gives_a_spreadsheet_no_formula():
     rows = [("=1", {"@a": text, "n": -1}) for text in ("=A1", "+1", "-x", "@x")]
     lines = as_csv({"@a": "text", "n": "integer"}, rows).decode().splitlines()
@@ -229,6 +244,7 @@ def test_an_export_imports_to_the_same_values(store):
         ("ID,Name\n1,a", {"known": {"ID": "integer"}}, [""], ["ID", "Name"]),
     ],
 )
+@pytest.mark.quick
 def test_a_row_has_one_id_however_its_file_spells_it(text, options, ids, columns):
     sheet = read_sheet(text.encode(), Options(**options))
     assert ([row.id for row in sheet.rows], list(sheet.columns)) == (ids, columns)

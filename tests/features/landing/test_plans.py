@@ -1,4 +1,6 @@
-"""Which tools and seats a plan allows."""
+"""Which tools and seats a plan allows, and what a turn proposes."""
+
+from types import SimpleNamespace
 
 import pytest
 
@@ -6,6 +8,9 @@ from crewlet.agents.tools.offer import ListedTool, offered_by
 from crewlet.company import parse_company
 from crewlet.features.coding.tools import offer
 from crewlet.features.landing.plans.limits import is_harmless
+from crewlet.features.landing.plans.rules import MAX_TEXT_BYTES, text_after
+from crewlet.features.work.tracker import plans
+from crewlet.features.work.tracker.reads.plans import WaitingPlan
 from crewlet.framework.limitable import why_not_limitable
 from crewlet.turns.contract.tool import Tool
 from tests.features.people.identity.rights import TOOLS
@@ -62,3 +67,38 @@ def test_only_a_handler_whose_tools_the_node_chooses_can_plan(handler, cause):
     company = parse_company(f"name: T\nroles: [{{name: dev, handler: {handler}}}]")
     why = why_not_limitable(company, "dev", has_model=False)
     assert cause in why and bool(why) == bool(cause)
+
+
+@pytest.mark.parametrize(
+    ("facts", "wrote", "text"),
+    [
+        ({}, "Thanks", "Old\n\nThanks"),
+        ({}, "Old", None),
+        ({}, "x" * MAX_TEXT_BYTES, "x" * MAX_TEXT_BYTES),
+        ({"changed_by": "t"}, "New", "New"),
+        ({"changed_by": "t"}, "", "Old"),
+        ({"changed_by": "t", "is_planner": False}, "New", None),
+        ({"stage": "other"}, "New", "New"),
+        ({"stage": "other"}, "", None),
+        ({"stage": "other", "changed_by": "t"}, "", ""),
+        ({"has_begun": True}, "Thanks", None),
+        ({"has_begun": True, "changed_by": "other"}, "Thanks", None),
+        ({"has_begun": True, "changed_by": "t", "is_planner": False}, "More", "More"),
+        ({"has_begun": True, "state": "drafting"}, "More", "More"),
+        ({"has_begun": True, "state": "drafting", "is_planner": False}, "More", None),
+    ],
+    ids=lambda one: str(one)[:60],
+)
+def test_a_turn_proposes_only_what_it_has_planned_and_a_reply_replaces_no_plan(facts, wrote, text):
+    plan = WaitingPlan(
+        id="goal",
+        key="ENG-1",
+        title="Goal",
+        assignee="dev",
+        state=facts.get("state", "proposed"),
+        items=(SimpleNamespace(key="ENG-2" if "has_begun" in facts else "ENG-1"),),
+        stage=plans.Step(1, "dev", "first", facts.get("stage", plans.PROPOSED)),
+        steps=[plans.Step(2, "dev", facts.get("changed_by", ""), plans.CHANGED)],
+        text="Old",
+    )
+    assert text_after(plan, wrote, "t", is_planner=facts.get("is_planner", True)) == text

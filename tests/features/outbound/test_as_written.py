@@ -1,7 +1,12 @@
 """People see an answer as the agent wrote it. tests/real has Jira's own reading of such posts."""
 
+from unittest.mock import Mock
+
 import pytest
 
+from crewlet.features.outbound.connection import Connection
+from crewlet.features.outbound.destination import Destination
+from crewlet.features.outbound.gitea import GiteaThread
 from crewlet.features.outbound.text import fitted
 from tests.features.outbound.scene import jira, play, slack
 
@@ -73,3 +78,17 @@ def test_a_known_person_is_shown_by_name(webhook, answer, shown):
         assert scene.shown == [shown]
 
     play(test)
+
+
+@pytest.mark.parametrize(
+    ("url", "kind", "is_gitea"),
+    [
+        ("https://git.test/api/v1", "pull", True),
+        ("https://git.test/api/v1", "", False),
+        ("https://git.test/api/v3", "pull", False),
+    ],
+)
+def test_github_may_name_a_gitea(url, kind, is_gitea):
+    connection = Connection(Mock(url=url), "github", Mock(account=lambda kind: "dev"))
+    thread = connection._thread(Destination(vendor="github", item="acme/app#1", kind=kind))
+    assert isinstance(thread, GiteaThread) is is_gitea

@@ -9,9 +9,11 @@ from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.origins import Origin
 from crewlet.events.ids import work_key
 from crewlet.features.delegation.a2a.store import ChannelStore
+from crewlet.features.landing.checks.lineage import ancestors
 from crewlet.features.landing.checks.lineage import questions as lineage_questions
 from crewlet.features.landing.checks.machine.landing import LastTurn
 from crewlet.features.landing.checks.people import colleagues
+from crewlet.features.landing.checks.storage import acts
 from crewlet.turns.context import log_of_event
 from crewlet.turns.inquiries.rules import reply_id, request_id
 from tests.guards.merging.rows import at
@@ -92,3 +94,30 @@ async def test_a_question_of_a_handler_without_a_log_leads_back_to_its_item(monk
     second.work_key = work_key([request_id("a")])
     host = host_with(monkeypatch, question("a", backend="tracker"), second)
     assert await colleagues.item_behind(host, answering("b"))
+
+
+@pytest.mark.parametrize(
+    ("stored", "derived", "was_asked", "reached", "has_gap"),
+    [
+        ("slack:stored", "slack:derived", True, ["slack:stored"], False),
+        (None, "slack:derived", True, ["slack:derived"], False),
+        (None, None, True, [], True),
+        (None, "slack:derived", False, [], False),
+    ],
+)
+@virtual
+async def test_a_lineage_reaches_where_a_question_was_asked_or_has_a_gap(
+    monkeypatch, stored, derived, was_asked, reached, has_gap
+):
+    def origin(conversation, **more):
+        return conversation and acts.Origin(seat="dev", conversation=conversation, at=at(0), **more)
+
+    monkeypatch.setattr(
+        ancestors.derived_origins, "asker_of", AsyncMock(return_value=origin(derived))
+    )
+    found = ancestors.Ancestors(
+        SimpleNamespace(host=None, row=AsyncMock(return_value=origin(stored)))
+    )
+    await found.walk([origin(answering("a"), was_asked=was_asked)])
+    assert [one.conversation for one in found.conversations.values()] == [answering("a"), *reached]
+    assert bool(found.gaps) is has_gap

@@ -1,10 +1,15 @@
 """A post or an edit on a forge is a new comment, which no crash loses and no poll invents."""
 
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company.sections.forge import address_of
 from crewlet.features.landing.forge import links, posts
+from crewlet.features.landing.forge.copying import sender_of
+from crewlet.features.landing.forge.intake.poll_context import UNNAMED, PollContext
+from crewlet.features.landing.forge.intake.reading import Intake
 from crewlet.features.landing.forge.posts import PostDigest, unread
 from crewlet.features.landing.polling.deliveries import Delivery
 from tests.features.landing.forge.test_edits import at
@@ -67,3 +72,49 @@ async def test_the_store_keeps_the_later_wording_and_the_newest_posts(monkeypatc
         await stored.add_digests(*thread, {id: PostDigest(digest, changed)})
     await stored.add_digests(*thread, {"c": PostDigest("", 0)})
     assert await stored.digests(*thread) == {"b": PostDigest("y", 2), "c": PostDigest("", 0)}
+
+
+@pytest.mark.parametrize(
+    ("facts", "writers"),
+    [
+        ({}, {UNNAMED: 300, "ada": 300}),
+        ({"is_new": True}, {"ada": 100}),
+        ({"edits": {}}, {}),
+        ({"edits": {"bob": 200}}, {"bob": 200}),
+        ({"edits": {"bob": 200}, "is_new": True}, {"ada": 100, "bob": 200}),
+        ({"is_guest": True}, {"ada": 300}),
+        ({"may_be_edited": False}, {"ada": 300}),
+        ({"may_be_edited": False, "kind": "pull_request"}, {UNNAMED: 300, "ada": 300}),
+    ],
+)
+@virtual
+async def test_a_description_is_anyones_only_if_the_forge_names_no_editor(facts, writers):
+    forge = AsyncMock()
+    forge.description_edits.return_value = facts.get("edits")
+    forge.may_be_edited.return_value = facts.get("may_be_edited", True)
+    intake = Mock(_forge=forge)
+    intake._context.people.author().guest = "is_guest" in facts
+    payload = {"action": "opened", "sender": {"login": "ada"}, facts.get("kind", "issue"): {}}
+    opening = Delivery("o", 100, "issues", payload)
+    thread = Mock(issue={"updated_at": at(300)}, history=[], is_new=lambda _: "is_new" in facts)
+    assert await Intake._writers_of(intake, thread, opening) == writers
+
+
+@pytest.mark.parametrize(
+    ("action", "text", "edits", "editors"),
+    [
+        ("created", "Stop", None, []),
+        ("edited", "", None, []),
+        ("edited", "Stop", {"ada": 1}, []),
+        ("edited", "Stop", {"ada": 1, "bob": 2}, ["bob"]),
+        ("edited", "Stop", None, [UNNAMED]),
+    ],
+)
+@virtual
+async def test_an_edited_post_is_also_the_words_of_its_other_editors(action, text, edits, editors):
+    context = AsyncMock(keys_by=Mock(return_value={}))
+    context.forge.post_edits.return_value = edits
+    edited = post(text, action=action)
+    edited.payload["sender"] = {"login": "ada"}
+    assert await PollContext.record_editors(context, edited, item=Mock()) is bool(editors)
+    assert [sender_of(one.args[0]) for one in context.record_edit.await_args_list] == editors

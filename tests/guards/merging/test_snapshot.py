@@ -5,8 +5,16 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.bots import CHANGED_AFTER_REVIEW, after_answer
 from crewlet.features.landing.checks.machine.landing import PAUSED
-from crewlet.features.landing.checks.machine.pull import BotReview, Job, PullRequest, Review
-from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
+from crewlet.features.landing.checks.machine.pull import (
+    BotReview,
+    Job,
+    MergeResult,
+    PullRequest,
+    Review,
+)
+from crewlet.features.landing.checks.machine.pull_inputs import Ended, Postponed, PullSnapshot
+from crewlet.features.landing.checks.machine.pull_rules import MAX_CONFLICTS
+from crewlet.features.landing.checks.machine.rules import step
 from crewlet.features.landing.checks.machine.snapshot_rules import (
     after_reading,
     with_head,
@@ -232,3 +240,38 @@ def test_a_commit_after_a_bots_review_needs_a_person():
     expect(after_answer(sent_back), why_needs_person="")
     changed = replace(sent_back, work=work("b"))
     expect(after_answer(changed), why_needs_person=CHANGED_AFTER_REVIEW)
+
+
+def unrebased(row=READY, retries=1):
+    found = PullRequest(number=2, head="a", base="main")
+    snapshot = PullSnapshot(at=at(30), pull_request=found, base="m", retries=retries)
+    return step(row, Postponed(at(30), MergeResult("rebase"), snapshot))
+
+
+def test_work_that_the_forge_cannot_rebase_goes_back_to_its_agent():
+    row = unrebased(with_pull(READY, conflicts=MAX_CONFLICTS - 1))
+    expect(row, "SetState Record Wake", state="failed", fixer="agent")
+    expect(row, pull__conflicts=MAX_CONFLICTS)
+    expect(row, check__reason="conflict", pull__head__was_returned=True, pull__is_rebased=True)
+
+
+def test_a_person_gets_the_conflict_of_a_rebase_that_the_agent_cannot_mend():
+    for row in (
+        unrebased(retries=0),
+        unrebased(with_head(READY, was_returned=True)),
+        unrebased(with_head(READY, is_foreign=True)),
+        unrebased(with_pull(READY, conflicts=MAX_CONFLICTS)),
+    ):
+        expect(row, "SetState Record AskForHelp", state="failed", fixer="person")
+
+
+@pytest.mark.parametrize(
+    ("late", "words"), [("a", "ended at z"), ("b", "Not checked"), ("", "Not checked")]
+)
+def test_a_merge_is_called_unchecked_unless_a_late_commit_has_replaced_its_verdict(late, words):
+    found = PullRequest(number=2, state="merged", head="z", base="main", merge="n")
+    row = step(READY, Ended(found, late_commit=late))
+    expect(row, state="merged", check__skipped=True)
+    assert words in row.check.text
+    unpushed = replace(READY, work=work(""))
+    assert "Not checked" in step(unpushed, Ended(found)).check.text

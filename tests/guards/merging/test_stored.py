@@ -1,11 +1,14 @@
 """No stored row opens with more consent than was given."""
 
 import json
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
+from crewlet.broker.memory import MemoryBroker
+from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import Landing, Pass
 from crewlet.features.landing.checks.machine.snapshot_rules import with_head
 from crewlet.features.landing.checks.machine.transitions import (
@@ -13,6 +16,8 @@ from crewlet.features.landing.checks.machine.transitions import (
     with_lasting_request,
     without_voided_approval,
 )
+from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, ActLog, conversation_key
+from crewlet.features.landing.checks.upgrade import step as conversion
 from crewlet.features.landing.checks.upgrade.fields import upgraded
 from tests.features.landing.checks.exploration import having
 from tests.guards.merging.rows import (
@@ -35,6 +40,7 @@ from tests.guards.merging.rows import (
     expect,
     remark,
 )
+from tests.guards.virtual import virtual
 
 REQUEST = with_lasting_request(PASSED, PASS).request
 AFTER_REQUEST = replace(
@@ -127,3 +133,20 @@ def test_words_that_may_have_followed_a_yes_end_it():
     for words in (remark(50, position=4), remark(50, position=4, thread=2)):
         expect(without_voided_approval(landing, having(words)), approved_by="")
     expect(with_flags(replace(landing, items=()), approved_by="ada"), approved_by="")
+
+
+@virtual
+async def test_a_repeated_conversion_keeps_each_message_of_a_chat_once():
+    client = MemoryBroker().client("n1")
+    await client.start()
+    landing = replace(PASSED, chat="slack:a")
+    key = conversation_key(landing.seat, landing.chat)
+    order = Act(effect="courtesy", by="ada", at=at(5))
+    await IN_CONVERSATIONS.change(
+        client.store, key, lambda log: log.adding(order), ActLog(began=at(0))
+    )
+    said = [{"by": by, "at": at(5).isoformat()} for by in ("ada", "bob")]
+    for _ in range(2):
+        await conversion._move_messages(SimpleNamespace(store=client.store), landing, said)
+    log = await IN_CONVERSATIONS.get(client.store, key)
+    assert sorted(one.by for one in log.acts if one.is_objection) == ["ada", "bob"]
