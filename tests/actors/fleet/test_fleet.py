@@ -347,3 +347,25 @@ def test_epochs_continue_after_the_lease_rows_are_deleted() -> None:
         await fleet.stop()
 
     run_virtual(main, seed=1)
+
+
+@pytest.mark.parametrize("turn_s", [9, 60])
+def test_a_turn_has_until_the_end_of_a_drain_and_no_longer(turn_s: float) -> None:
+    async def main() -> None:
+        async def run(node: str, partition: Partition) -> Outcome:
+            await asyncio.sleep(turn_s)
+            return Ack()
+
+        fleet = Fleet(1, run)
+        await fleet.ready()
+        a = await fleet.join("a")
+        await asyncio.sleep(30)
+        await fleet.send("s0", "one")
+        await asyncio.sleep(0.5)
+        began = asyncio.get_running_loop().time()
+        drained = await a.drain(10)
+        assert asyncio.get_running_loop().time() - began < 11
+        assert drained.cut == (() if turn_s < 10 else (("s0", "one"),))
+        await fleet.stop()
+
+    run_virtual(main, seed=1)

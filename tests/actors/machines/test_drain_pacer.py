@@ -111,3 +111,9 @@ def test_every_seat_is_released_once_for_any_order_of_events(data: st.DataObject
         now = max(now, at)
         gone += handles(pacer.due(now))
     assert sorted(gone) == sorted(f"s{number}" for number in range(30))
+
+
+def test_a_release_is_waited_for_from_its_own_start() -> None:
+    pacer = draining(20)
+    pacer.due(1000.0)
+    assert pacer.due(1000.0 + RELEASE_WAIT_S / 2) == []

@@ -6,8 +6,10 @@ import pytest
 
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company.sections.forge import address_of
+from crewlet.errors import StoreUnavailable
 from crewlet.features.landing.forge import links, posts
 from crewlet.features.landing.forge.copying import sender_of
+from crewlet.features.landing.forge.intake import reading
 from crewlet.features.landing.forge.intake.poll_context import UNNAMED, PollContext
 from crewlet.features.landing.forge.intake.reading import Intake
 from crewlet.features.landing.forge.posts import PostDigest, unread
@@ -118,3 +120,17 @@ async def test_an_edited_post_is_also_the_words_of_its_other_editors(action, tex
     edited.payload["sender"] = {"login": "ada"}
     assert await PollContext.record_editors(context, edited, item=Mock()) is bool(editors)
     assert [sender_of(one.args[0]) for one in context.record_edit.await_args_list] == editors
+
+
+@virtual
+async def test_the_posts_that_were_copied_before_a_failure_are_not_copied_again(monkeypatch):
+    monkeypatch.setattr(reading, "_is_open", lambda item: True)
+    monkeypatch.setattr(reading, "ENTRIES_PER_SAVE", 0)
+    intake = AsyncMock(_context=AsyncMock(ages=Mock(on_forge=900)))
+    intake._links.of_item.return_value.quoted = None
+    intake._links.digests.return_value = {}
+    intake._copy.side_effect = [None, StoreUnavailable("down")]
+    thread = [post("Fine", id="a"), post("Stop", id="b")]
+    with pytest.raises(StoreUnavailable):
+        await Intake._copy_unread(intake, Mock(), thread, Mock())
+    assert news(intake._links.add_digests.await_args.args[-1], *thread) == ["b"]

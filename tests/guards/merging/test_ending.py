@@ -2,17 +2,19 @@
 
 import asyncio
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 from msgspec.structs import replace
 
 from crewlet.agents.workspaces.clone import HEADS, BareClone
 from crewlet.agents.workspaces.repository import Repository
+from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.pull import Comparison, PullRequest
 from crewlet.features.landing.checks.machine.pull_inputs import Ended
 from crewlet.features.landing.checks.machine.snapshot_rules import with_pull
 from crewlet.features.landing.forge.pulls.ending import ending_of
+from crewlet.features.landing.forge.pulls.watcher import PullWatcher
 from tests.features.landing.checks.exploration import work
 from tests.guards.merging.rows import SUBMITTED, at
 from tests.guards.test_after_a_merge import History
@@ -87,3 +89,11 @@ def test_a_pull_request_ends_without_git_if_it_is_closed_or_its_workspace_is_gon
 def test_a_fast_forward_from_an_unknown_base_is_recorded_with_its_last_commit(history):
     ended, _ = ending(history, known="half", merge="head")
     assert [one.path for one in ended.work.files] == ["b"]
+
+
+def test_no_forge_is_asked_for_a_seat_whose_workspace_was_changed():
+    watcher = MagicMock()
+    watcher._controller.host.company().workspaces = {}
+    with pytest.raises(Stale):
+        asyncio.run(PullWatcher._visit(watcher, SUBMITTED))
+    watcher._forges.of.assert_not_called()

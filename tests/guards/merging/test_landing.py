@@ -335,3 +335,9 @@ def test_a_merge_is_told_once_and_closes_no_item_with_unread_news():
     expect(step(APPROVED, replace(merged, in_turn=True)), "Record SetState")
     expect(step(APPROVED, replace(merged, has_unread_updates=True)), "Record Comment")
     assert step(MERGED, merged) == MERGED
+
+
+def test_a_check_that_fails_after_the_works_end_does_not_revive_it():
+    for ended in (MERGED, WITHDRAWN):
+        assert step(ended, failed("agent", in_turn=True)) == ended
+        expect(step(ended, failed("person", in_turn=True)), state=ended.state)
