@@ -1,6 +1,7 @@
 """Which tools and seats a plan allows, and what a turn proposes."""
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -8,12 +9,14 @@ from crewlet.agents.tools.offer import ListedTool, offered_by
 from crewlet.company import parse_company
 from crewlet.features.coding.tools import offer
 from crewlet.features.landing.plans.limits import is_harmless
+from crewlet.features.landing.plans.requests import PlanRequestService
 from crewlet.features.landing.plans.rules import MAX_TEXT_BYTES, text_after
 from crewlet.features.work.tracker import plans
 from crewlet.features.work.tracker.reads.plans import WaitingPlan
 from crewlet.framework.limitable import why_not_limitable
 from crewlet.turns.contract.tool import Tool
 from tests.features.people.identity.rights import TOOLS
+from tests.guards.virtual import virtual
 
 
 @pytest.mark.certifies(3810)
@@ -102,3 +105,17 @@ def test_a_turn_proposes_only_what_it_has_planned_and_a_reply_replaces_no_plan(f
         text="Old",
     )
     assert text_after(plan, wrote, "t", is_planner=facts.get("is_planner", True)) == text
+
+
+@virtual
+async def test_a_plans_request_is_recorded_under_its_planner_and_its_goal():
+    company = parse_company("name: Acme\nroles: [{name: Dev}, {name: Ada, kind: human}]")
+    host = SimpleNamespace(company=lambda: company, node_id="n1", runs=AsyncMock())
+    host.runs.find.return_value = None
+    stage = plans.Step(1, "dev", "first", plans.PROPOSED)
+    names = {"id": "goal", "key": "ENG-1", "title": "Goal", "assignee": "dev", "text": "Plan"}
+    plan = WaitingPlan(**names, state="proposed", items=(), stage=stage, steps=[])
+    await PlanRequestService._ask(SimpleNamespace(_host=host), plan, [])
+    seat, _, origin, *_ = host.runs.ask_person.await_args.args
+    assert (seat, origin.agent_id) == ("dev", company.seat("dev").agent_id)
+    assert (origin.turn_id, origin.work_item.key) == ("first", "ENG-1")
