@@ -1,10 +1,12 @@
 """No call is made without room in each budget, and each cost is counted once."""
 
 import asyncio
+import math
 import random
 from collections import Counter
 from datetime import timedelta
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
@@ -28,6 +30,7 @@ from crewlet.features.spending.budgets.account import (
 from crewlet.features.spending.budgets.interrupted import Membership
 from crewlet.features.spending.budgets.refusals import ItemFull
 from crewlet.features.spending.budgets.windows import TOTAL, windows_at
+from crewlet.features.work.item_budgets.feature import ItemBudgets
 from tests.features.spending.spending import COMPANY, FaultyStore, turn_of
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START, Bench
@@ -390,3 +393,13 @@ async def test_a_program_does_not_start_with_less_than_a_tenth_of_its_money():
     books = await Books.new()
     await books.charge(books.turn("a"), tokens=0, usd=0.011)
     await refusal(books.ask("a", 1, 5.0, at_most=True), "used up")
+
+
+@pytest.mark.parametrize(("key", "ceiling"), [("ENG-1", 9), ("ENG-2", 5), ("ENG-3", math.inf)])
+@virtual
+async def test_an_increase_is_compared_with_the_items_own_budget_and_not_its_goals(key, ceiling):
+    budgets = [
+        Mock(path=(one,), limits=[Mock(ceiling=most)]) for one, most in [("ENG-1", 9), ("ENG-2", 5)]
+    ]
+    feature = Mock(_item_budgets=AsyncMock(return_value=budgets))
+    assert await ItemBudgets._ceiling(feature, key) == ceiling

@@ -1,5 +1,7 @@
 """What the owner of a mailbox leaves to the next one, wherever it is stopped."""
 
+import asyncio
+import time
 from asyncio import create_task, gather, sleep, wait_for
 from unittest.mock import AsyncMock
 
@@ -11,6 +13,7 @@ from actors.consumer import leased_mailbox, leased_reader, leased_remover
 from actors.delivery import Dead, Done, FreeRequeue, FreeRetry, Mailbox, Requeue, Retry
 from actors.machines.mailbox_order import OVERDUE_S, Attempts, MailboxOrder, OwnerRecord
 from actors.ports import NoMailbox, NotLive, StoredMessage, Unavailable
+from crewlet.broker.jetstream import pull as pulls
 from tests.guards.virtual import now, virtual
 from tests.testing.conformance.scripted_log import MAILBOX, ScriptedLog, Storage
 
@@ -624,3 +627,15 @@ def test_the_next_owner_inherits_the_rest_of_a_delay_and_never_less_than_none():
     order.retry(1, due=5)
     assert order.record(3) == [Attempts(1, 1, 0, 2)]
     assert order.record(9) == [Attempts(1, 1, 0, 0)]
+
+
+@virtual
+async def test_a_pull_is_unsubscribed_only_when_no_message_can_be_on_its_way():
+    pull = pulls.Pull.__new__(pulls.Pull)
+    pull._unsafe_until, pull._ended_at_server = time.monotonic() + 3600, asyncio.Event()
+    pull._accepts_leaves, pull._subscriber = True, None
+    leaving = asyncio.create_task(pull._unsubscribe())
+    await asyncio.sleep(1)
+    assert not leaving.done()
+    pull._ended_at_server.set()
+    await leaving

@@ -1,12 +1,13 @@
 """Who has asked decides what a new token may be, and is what an erasure records."""
 
+from contextlib import nullcontext
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, MagicMock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
 from actors.admin import Caller, Refused
-from crewlet.node.verbs import task, token
+from crewlet.node.verbs import dispatcher, task, token
 from tests.guards.virtual import virtual
 
 
@@ -43,3 +44,17 @@ async def test_an_erasure_is_by_the_person_or_else_the_user(person, by, monkeypa
     caller = Caller(1000, "deploy", person=person)
     await anext(task.erase(node, task.Erase(handle="dev", conversation="user:7"), caller))
     assert begin.call_args.args[-1] == by
+
+
+@pytest.mark.parametrize("is_for_people", [True, False])
+@pytest.mark.parametrize("is_from_turn", [True, False])
+def test_only_a_turns_process_is_refused_and_only_a_verb_for_people(
+    monkeypatch, is_for_people, is_from_turn
+):
+    monkeypatch.setattr(dispatcher, "record_act", record := Mock())
+    verb = Mock(as_turn=None, title=None, refuses_turns=lambda *_: is_for_people)
+    node = Mock(_operations={"approve": verb}, _is_from_turn=lambda _: is_from_turn)
+    is_refused = is_for_people and is_from_turn
+    with pytest.raises(Refused, match="is for people") if is_refused else nullcontext():
+        dispatcher.VerbDispatcher._check_caller(node, "approve", None, Mock())
+    assert record.called is is_refused

@@ -400,3 +400,15 @@ async def test_the_stream_is_connected_while_its_client_is():
     for is_connected in (True, False):
         server.connection.connected = is_connected
         assert stream.connected is is_connected
+
+
+@virtual
+async def test_a_clients_own_messages_follow_each_other_without_an_announcement():
+    stream = await client(Server())
+    stream.announcements.cursor = 1
+    stream.on_stored(DEV.topic, 1)
+    for position in (2, 3, 2, 4):
+        stream.on_stored(DEV.topic, position)
+        stream.on_published(DEV.topic, StoredMessage(position, "id", b""))
+    offered = [call.args[1].position for call in stream.leased.on_published.call_args_list]
+    assert offered == [2, 3, 4]

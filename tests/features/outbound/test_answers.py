@@ -213,6 +213,7 @@ def test_a_refusal_without_a_permanent_cause_is_tried_again_after_a_minute() -> 
 
 @pytest.mark.certifies(376)
 @pytest.mark.parametrize("then", ["replay", "new message"])
+@pytest.mark.quick
 def test_an_answer_that_is_refused_again_and_again_is_kept_as_a_dead_letter(then) -> None:
     async def test(scene) -> None:
         scene.vendors.faults = [error(422, "Validation Failed")] * 4

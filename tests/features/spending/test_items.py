@@ -139,6 +139,7 @@ def test_an_agent_neither_raises_a_budget_nor_takes_a_part_out_of_it(run):
 
 
 @pytest.mark.certifies(164)
+@pytest.mark.quick
 def test_rounds_and_meters_are_announced_to_every_node_and_stored_nowhere(run):
     async def test(scene, seen):
         async def follow(type, heard):

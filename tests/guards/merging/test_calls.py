@@ -10,6 +10,7 @@ import pytest
 from crewlet.agents.models.reply import Call
 from crewlet.errors import StoreUnavailable
 from crewlet.events import types
+from crewlet.features.approvals import answers
 from crewlet.features.approvals import approvals as module
 from crewlet.features.approvals.answers import TakeVerdicts
 from crewlet.turn import Suspend
@@ -17,6 +18,8 @@ from crewlet.turns.context import fence_of
 from crewlet.turns.contract.turn import state_of
 from crewlet.turns.runs.runs import Runs
 from tests.features.approvals.office import MERGE, approvals, in_office
+from tests.guards.merging.rows import at
+from tests.guards.virtual import virtual
 
 YES = "crewlet approve"
 
@@ -203,3 +206,20 @@ def test_the_rerun_of_a_turn_gets_its_approval_only_for_the_same_call(id, made):
         assert len(office.made) == made
 
     in_office(test, handler)
+
+
+@pytest.mark.parametrize(("said", "is_told"), [("Use tabs", False), ("crewlet approve", True)])
+@virtual
+async def test_words_get_no_hint_about_the_request_to_merge_that_they_end(
+    monkeypatch, said, is_told
+):
+    monkeypatch.setattr(answers, "_was_open", lambda run, event: True)
+    monkeypatch.setattr(answers, "_is_namesake", lambda run, act: False)
+    monkeypatch.setattr(answers, "_item_key_of", lambda event: "ENG-1")
+    stage = AsyncMock()
+    stage._runs.all.return_value = []
+    stage._host.ledger.has.return_value = False
+    run = Mock(run_id="r", of=["ada"], opened_at=at(0), request=Mock(tool=answers.MERGE))
+    act = Mock(said=said, person="ada", agent="", is_bot=False)
+    await answers.TakeVerdicts._say_still_open(stage, [run], Mock(), act)
+    assert stage._notifier.still_open.called is is_told

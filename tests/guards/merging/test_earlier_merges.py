@@ -1,6 +1,7 @@
 """What the node finds of a branch's earlier merges, for its next work and for an undo."""
 
 import asyncio
+from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -15,7 +16,8 @@ from crewlet.features.landing.checks.git.runner import Tips
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.undo import Undo
 from crewlet.features.landing.checks.merging import history as merges
-from crewlet.features.landing.undo import starting
+from crewlet.features.landing.forge import replies
+from crewlet.features.landing.undo import starting, watch
 from crewlet.turns.contract.branch import MergeRecord
 from tests.guards.merging.rows import MERGED, PULL, PUSHED, at
 from tests.guards.test_after_a_merge import History
@@ -69,3 +71,27 @@ async def test_an_undo_whose_item_was_purged_is_withdrawn_so_that_it_can_start_a
     with pytest.raises(Refused, match="run `crewlet undo ENG-1` again"):
         await starting.ensure_item(controller, landing)
     controller.apply.assert_awaited_once_with(landing, inputs.Withdrawn())
+
+
+@pytest.mark.parametrize(
+    ("is_named", "parents", "is_reverted"),
+    [(True, ["m", "a"], True), (True, ["z"], False), (True, None, False), (False, ["m"], False)],
+)
+@virtual
+async def test_after_a_conflict_only_a_message_that_names_the_whole_merge_shows_a_revert(
+    monkeypatch, is_named, parents, is_reverted
+):
+    monkeypatch.setattr(watch, "applied", AsyncMock(return_value=Mock(conflicts=["a.txt"])))
+    monkeypatch.setattr(watch, "parents_of", AsyncMock(return_value=parents))
+    merge, span = merges.last_merge(MERGED), Mock(before="m")
+    assert await watch._Search._is_reverted(Mock(), merge, span, is_named=is_named) is is_reverted
+
+
+@virtual
+async def test_each_undo_and_each_comment_of_an_item_is_posted_under_its_own_marker():
+    forge, failures = AsyncMock(), Mock(isolated=lambda *_: nullcontext())
+    for comment, name in [(1, ""), (1, "undone-a"), (1, "undone-b"), (2, ""), (2, "undone-b")]:
+        item = SimpleNamespace(id="id", comments=[SimpleNamespace(number=comment)])
+        assert await replies._post_once(forge, failures, 1, "Text", item, name)
+    *markers, repeated = (one.args[2] for one in forge.comment_once.await_args_list)
+    assert len(set(markers)) == 4 and repeated == markers[2]

@@ -1,8 +1,13 @@
 """Whose words stand against a review, and what that does to a read of the pull request."""
 
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 from msgspec.structs import replace
 
+from crewlet.company import parse_company
+from crewlet.features.landing.checks.lineage.ancestors import AncestorConversation
+from crewlet.features.landing.checks.lineage.reader import LineageReader
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.advice import Audience, describe_objectors
 from crewlet.features.landing.checks.machine.objections import objections, standing_objections
@@ -14,10 +19,14 @@ from crewlet.features.landing.checks.machine.pull import (
 )
 from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.snapshot_rules import with_missing_approvals, with_pull
+from crewlet.features.landing.checks.recording.messages import acts_in
+from crewlet.features.landing.checks.storage.acts import ActLog
 from crewlet.features.landing.forge.pulls.reviewers import WantedReviewers, wanted_for
+from crewlet.turns.runs.events import ENDS
 from tests.features.landing.checks.exploration import having
 from tests.guards.merging.rows import SUBMITTED, WAITING, YES, at, expect, remark, stop
 from tests.guards.merging.test_reviews import ADAS, BOBS, REVIEWED, read
+from tests.guards.virtual import virtual
 
 OPEN = with_pull(SUBMITTED, first_try=at(20.5))
 WAIT = remark(50)
@@ -122,3 +131,24 @@ def test_a_review_is_requested_only_from_those_whose_approval_helps():
     assert wanted_for(landing, seen(reviews=(BOBS,)), ["ada"], (), ["bob"]) is None
     protected = with_pull(landing, lacks_approval=True)
     assert wanted_for(protected, seen(), ["ada"], (), [""]) == WantedReviewers(("ada",))
+
+
+@pytest.mark.parametrize("type", ENDS)
+@pytest.mark.parametrize(("by", "acts"), [("ada", [("words", "ada")]), ("", [])])
+def test_a_persons_words_at_the_end_of_a_run_may_be_an_objection(type, by, acts):
+    company = parse_company("name: Acme\nroles: [{name: Dev}, {name: Ada, kind: human}]")
+    values = {"words_by": by}
+    event = Mock(type=type, value=lambda name, kind, default: values.get(name, default))
+    assert [(one.effect, one.by) for one in acts_in(event, "dev", company)] == acts
+
+
+@pytest.mark.parametrize(("cut_at", "is_whole"), [(None, True), (10, True), (11, False)])
+@virtual
+async def test_a_chat_whose_later_words_were_not_all_kept_counts_as_unread(cut_at, is_whole):
+    reader = AsyncMock(_note_unreadable=Mock())
+    reader._acts_in_mailbox.return_value = []
+    reader._act_log.return_value = ActLog(began=at(0), cut_at=cut_at and at(cut_at))
+    await LineageReader._acts_in_conversation(
+        reader, AncestorConversation("dev", "slack:a", at(10))
+    )
+    assert reader._note_unreadable.called is not is_whole

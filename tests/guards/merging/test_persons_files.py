@@ -6,7 +6,7 @@ import fcntl
 import os
 import shutil
 from types import SimpleNamespace
-from unittest.mock import Mock, patch
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
@@ -14,7 +14,10 @@ from actors import syscalls
 from actors.system import run_virtual
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.features.landing.checks.git.own_checkout import JOURNAL, OwnCheckout, checkouts_of
+from crewlet.features.landing.checks.judging import findings
 from tests.guards.commands import INIT, sh
+from tests.guards.merging.rows import PASS
+from tests.guards.virtual import virtual
 
 pytestmark = [pytest.mark.real, pytest.mark.quick]
 
@@ -177,3 +180,15 @@ def test_a_merge_reaches_files_whose_git_folder_is_elsewhere(own):
     (own.checkout,) = asyncio.run(checkouts_of(str(own.path)))
     advance(own)
     assert_files(own, NEW)
+
+
+@pytest.mark.parametrize("paths", [[], ["Makefile"]])
+@virtual
+async def test_work_that_changes_a_protected_file_needs_a_person(monkeypatch, paths):
+    for name in ("_undone_commits", "_restored_undone_work", "_files_only_in_history", "quotes_of"):
+        monkeypatch.setattr(findings, name, AsyncMock(return_value=()))
+    monkeypatch.setattr(findings, "_protected_changes", AsyncMock(return_value=paths))
+    runner = AsyncMock()
+    runner.spec = Mock(tests=())
+    found = await findings.with_findings(PASS, runner, Mock(changes=paths))
+    assert ("Makefile" in found.doubt, bool(found.doubt)) == (bool(paths), bool(paths))

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import closing
+from unittest.mock import AsyncMock, Mock
 
 import apsw
 import psutil
@@ -11,10 +12,12 @@ from msgspec import structs
 from crewlet import Node, topics
 from crewlet.broker.server import space
 from crewlet.company import parse_company
+from crewlet.node.erasure.work import Work, WorkRows
 from crewlet.node.tasks.rows import ROWS as TASKS
 from crewlet.turns.durable.rows import STEPS
 from crewlet.turns.ledger.store import WORKED
 from tests.broker.test_state_logs import GIB, MIB, until
+from tests.guards.virtual import virtual
 from tests.node.erasure import traces
 from tests.node.erasure.desk import play
 from tests.node.erasure.traces import MARK
@@ -184,3 +187,25 @@ def test_the_broker_writes_no_copy_of_the_other_events(tmp_path):
         assert server.io_counters().write_chars - before < 10_000_000
 
     on_disk(tmp_path, test)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(
+    ("of_task", "of_step", "found"),
+    [
+        (None, "dev/ada", Work("dev", "a", "t", "dev/ada")),
+        ("dev/ada", "dev/ada", Work("dev", "a", "t", "dev/ada")),
+        ("dev/ada", None, Work("dev", "a", root="dev/ada")),
+        ("dev/bob", "dev/ada", None),
+        (None, None, Work("dev", "a")),
+    ],
+)
+@virtual
+async def test_steps_belong_to_their_conversation_unless_their_task_names_another(
+    monkeypatch, of_task, of_step, found
+):
+    step = Mock(task="a", turn_id="t", root=of_step)
+    monkeypatch.setattr("crewlet.node.erasure.work.STEPS", AsyncMock(**{"get.return_value": step}))
+    rows = AsyncMock(**{"_root_of_task.return_value": of_task})
+    rows._store.names.return_value = ["dev.a.pay"]
+    assert await WorkRows._work_in_steps(rows, "dev.a") == found

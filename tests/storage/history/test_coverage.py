@@ -4,6 +4,7 @@ import asyncio
 import json
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -18,7 +19,9 @@ from crewlet.storage.history.arguments import ById, EventsArgs, TurnsArgs
 from crewlet.storage.history.coverage import Member
 from crewlet.storage.history.cursor import cursor_of, key_of
 from crewlet.storage.history.roster import Departures
+from crewlet.storage.history.scatter import Scatter
 from crewlet.storage.history.wire import KEPT, VERSION
+from tests.guards.virtual import virtual
 from tests.node.operated import Operated, on_nodes
 from tests.storage.history.fleets import SECOND, Fleet
 
@@ -169,3 +172,14 @@ def test_any_node_answers_for_the_fleet_and_names_one_that_has_stopped() -> None
         assert (await one.one("history.turns", since=one.node.clock.now()))["coverage"]["complete"]
 
     on_nodes(test, "n1", "n2")
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(("node", "code"), [("own", "read_failed"), ("other", "no_answer")])
+@virtual
+async def test_a_slow_read_of_the_nodes_own_history_is_not_blamed_on_a_peer(node, code):
+    async def never(*_):
+        await asyncio.Event().wait()
+
+    scatter = SimpleNamespace(_node_id="own", _local=SimpleNamespace(answer=never), _send=never)
+    assert (await Scatter._ask(scatter, node, {}, 1)).code == code

@@ -18,6 +18,7 @@ from tests.storage.history.fleets import Fleet, random_attempts
 
 
 @pytest.mark.certifies(3907, 4051)
+@pytest.mark.quick
 def test_only_the_bodies_of_spend_and_resumed_starts_are_decoded(monkeypatch):
     decoded = []
     read = conversation_sums._fields_of

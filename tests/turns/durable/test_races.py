@@ -8,6 +8,8 @@ import pytest
 
 from actors.system import LoopClock
 from crewlet import Nak
+from crewlet.turns.durable.subtasks import is_any_at_work
+from tests.guards.virtual import virtual
 from tests.turns.durable.shop import play
 
 pytestmark = pytest.mark.certifies(4385)
@@ -249,3 +251,20 @@ def test_a_loser_that_ends_on_a_clock_which_is_behind_stays_the_loser(monkeypatc
         assert shop.calls == {"fast": 1}
 
     play(handler, test)
+
+
+@virtual
+async def test_a_handler_that_only_awaits_its_waiting_subtasks_is_not_at_work():
+    async def handler():
+        waiting.append(asyncio.create_task(asyncio.Event().wait()))
+        await asyncio.sleep(1)
+        await waiting[0]
+
+    waiting = []
+    root = asyncio.create_task(handler())
+    await asyncio.sleep(0.5)
+    assert is_any_at_work(root, waiting)
+    await asyncio.sleep(1)
+    assert not is_any_at_work(root, waiting)
+    root.cancel()
+    await asyncio.wait([root])

@@ -408,3 +408,16 @@ def test_a_fenced_turn_cannot_withdraw_a_run_that_the_next_owner_has_adopted(mon
         assert await shop.far.answer("dev", "a") == "7: paid 7"
 
     play(refund, test, ids=TWO)
+
+
+def test_a_sleep_that_has_ended_is_listed_as_a_sleep_and_a_missed_signal_as_a_time_out():
+    async def handler(shop, turn):
+        await turn.sleep("rest", 60)
+        return str(await turn.wait("manager", timeout_s=60))
+
+    async def test(shop):
+        assert await shop.far.request("dev", "x", id="a") == "None"
+        steps = (await shop.far.status("dev", "a")).steps
+        assert {one.name: one.kind for one in steps} == {"rest": "sleep", "manager": "timeout"}
+
+    play(handler, test)

@@ -1,6 +1,7 @@
 """The pipeline stage that offers a message to a run that waits for an answer."""
 
 from datetime import timedelta
+from unittest.mock import AsyncMock
 
 import pytest
 from runs_bench import Bench, message, on_benches, work_of
@@ -136,5 +137,15 @@ def test_a_delivery_that_races_the_hold_sets_it_again_and_is_deferred() -> None:
         await bench.runs.completed("dev", "r1")
         await bench.handle_control()
         assert await step(work) is None and work.outcome(Ack()) == Ack()
+
+    on_benches(play)
+
+
+def test_a_runs_question_is_recorded(monkeypatch) -> None:
+    async def play(bench: Bench) -> None:
+        monkeypatch.setattr(bench.runs._control._queue, "record", record := AsyncMock())
+        await asking(bench)
+        asked = [one.args[0].value("question", str, "") for one in record.await_args_list]
+        assert asked.count("Which branch?") == 1
 
     on_benches(play)

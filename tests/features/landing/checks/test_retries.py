@@ -11,6 +11,7 @@ from crewlet.features.landing.checks.machine import retries
 from crewlet.features.landing.checks.machine.landing import NEVER
 from crewlet.features.landing.checks.machine.verdict import CheckNote, CheckResult
 from crewlet.features.landing.checks.merging.base_lock import BaseLock
+from tests.guards.merging.rows import FAILED
 
 PASSED = CheckResult(verdict="passed", head="h", text="", base="b", settings="s", at=NEVER)
 
@@ -68,3 +69,14 @@ def test_a_check_that_hangs_in_the_queue_lets_the_next_go_first():
         assert await asyncio.gather(began(1800), began(10), began(10)) == [0, 60, 70]
 
     run_virtual(main)
+
+
+@pytest.mark.parametrize(("tries", "minutes"), [(0, 1), (1, 4), (2, 10)])
+def test_a_setup_that_fails_on_the_base_is_tried_again_after_a_growing_wait(tries, minutes):
+    failure = replace(FAILED.check, at=NEVER + timedelta(days=1))
+    row = replace(FAILED, work=replace(FAILED.work, check=failure), fixer="node", rechecks=tries)
+    due = failure.at + timedelta(minutes=minutes)
+    assert retries.is_setup_due(row, due)
+    assert not retries.is_setup_due(row, due - timedelta(seconds=1))
+    for other in ({"fixer": "person"}, {"state": "withdrawn"}):
+        assert not retries.is_setup_due(replace(row, **other), due)
