@@ -185,13 +185,11 @@ def could_commenter_see(one: Act, comment: Act) -> bool:
     """Whether the author of `comment` could read all of `one`, an act on the same item.
 
     The tracker may have only a part of a post from the forge, or have got it after the comment. A
-    person who comments on the forge can still read all of it there, but nothing that was written in
-    the tracker.
+    person who comments on the forge can still read all of it there.
     """
     is_late = bool(one.thread) and comment.review is None and not _was_read_before(one, comment)
     is_whole = not (one.is_cut or is_late) or bool(one.thread and comment.thread)
-    is_there = not one.is_from_elsewhere and bool(one.thread or not comment.thread)
-    return one.by == comment.by or (is_whole and is_there)
+    return one.by == comment.by or (is_whole and not one.is_from_elsewhere)
 
 
 def sorted_by_time(acts: Sequence[Act]) -> tuple[Act, ...]:
