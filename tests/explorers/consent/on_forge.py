@@ -1,5 +1,7 @@
 """The steps of people on the forge. The node learns of them at its next read."""
 
+import json
+
 from tests.explorers.consent.observer import STEP_S
 from tests.explorers.consent.people import People
 
@@ -44,7 +46,12 @@ class PeopleOnForge(People):
         self._wait_unread()
 
     def _read_thread(self, by, key, number):
-        self._look_at_item(by, key)
+        """The forge has nothing of the tracker. But what a request has quoted counts as shown."""
+        waiting = self._do(by, "workspace.review") or []
+        self._reviews[by] = [one for one in waiting if not one["words"]]
+        for run in self.world.run(self.world.host.runs.all()):
+            if run.request and run.request.kind == "approval":
+                self._show(by, json.loads(run.request.arguments).get("words"))
         for one in {number, self._issues.get(key), self.world.forge.open_pull(key)} - {None}:
             self._show(by, self.world.forge.api(by, "GET", f"issues/{one}/timeline"))
 

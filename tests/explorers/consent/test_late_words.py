@@ -81,3 +81,60 @@ def test_nor_does_a_yes_on_the_goal():
         story.wait(5)
         story.comment("bob", GOAL, APPROVE)
         assert outcome(story, PART) == "asks"
+
+
+def last_post(story, number):
+    posts = story.world.forge.api("ada", "GET", f"issues/{number}/comments")
+    return [one["body"] for one in posts if "says:" not in one["body"]][-1]
+
+
+@pytest.mark.parametrize("is_too_long", [False, True])
+@pytest.mark.certifies(4700)
+def test_a_yes_on_the_forge_does_not_cover_a_trackers_comment_that_no_request_quotes(is_too_long):
+    with Story("ask", forge=True) as story:
+        story.hand_over("ada", "dev")
+        story.works("dev")
+        story.world.processes.checks_run.clear()  # while CI runs, no request waits
+        story.comment("bob", "ENG-1", "Wait. " * 1200 if is_too_long else "Wait, see note-1.")
+        story.works("dev")
+        story.settle() if is_too_long else story.wait(65)
+        story.post("ada", "ENG-1", "pull", APPROVE)
+        story.wait(130)
+        assert f"Comment `{APPROVE}` on ENG-1 in the tracker to merge." in last_post(story, 2)
+        story.settle()
+        assert not story.is_merged("ENG-1")
+        story.comment("ada", "ENG-1", APPROVE)
+        assert outcome(story, "ENG-1") == "merges"
+
+
+@pytest.mark.parametrize(("writer", "merges"), [("ada", True), ("bob", False)])
+@pytest.mark.certifies(4700)
+def test_a_yes_on_a_goals_issue_does_not_cover_a_colleagues_comment_in_the_tracker(writer, merges):
+    with Story("auto", forge=True) as story:
+        story.hand_over("ada", "lead")
+        lead_files_a_part(story)
+        story.comment(writer, GOAL, "Wait, see note-1.")
+        story.settle()
+        story.post("ada", GOAL, "issue", APPROVE)
+        story.settle()
+        assert story.is_merged(PART) == merges
+        advice = f"`{APPROVE}` on {GOAL} in the tracker" if writer == "bob" else "merges by itself"
+        assert advice in last_post(story, 1)
+        story.comment("ada", GOAL, APPROVE)
+        assert outcome(story, PART) == "merges"
+
+
+@pytest.mark.certifies(4700)
+def test_a_yes_on_the_forge_covers_what_its_giver_could_read_at_their_yes_in_the_tracker():
+    with Story("ask", forge=True) as story:
+        story.hand_over("ada", "dev")
+        story.works("dev")
+        story.world.processes.checks_run.clear()
+        story.comment("bob", "ENG-1", "Wait, see note-1.")
+        story.works("dev")
+        story.wait(65)
+        story.comment("ada", "ENG-1", APPROVE)
+        story.wait(65)
+        story.post("ada", "ENG-1", "pull", APPROVE)
+        story.wait(130)
+        assert outcome(story, "ENG-1") == "merges"

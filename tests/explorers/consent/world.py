@@ -104,6 +104,7 @@ class World:
 
     async def _start(self):
         async def setup(host):
+            self.host = host
             return Parts(hooks=TurnHooks(wrap=(self._note_turn,)))
 
         self.node = Node(

@@ -161,6 +161,8 @@ def test_if_their_order_is_in_doubt_the_words_end_the_yes():
         (comment, [on_item], copy(50, 6), True),
         (comment, [on_item], copy(50, 6, by="ada"), False),
         (for_all_earlier, [on_item], copy(50, 6), False),
+        (comment, [replace(copied, by="ada")], remark(50, position=4), True),  # not on the forge
+        (comment, [replace(copied, by="ada")], remark(50, "ada", position=4), False),
         (comment, [copied], copy(60, 0), True),
         (comment, [copied], copy(60, 4), False),
         (comment, [copied], copy(60, 5), False),

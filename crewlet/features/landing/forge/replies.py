@@ -20,6 +20,7 @@ from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.queries import Changes, ItemHistory, Show, start_of
 from crewlet.features.work.tracker.reads.questions import CHANGES, HISTORY, SHOW
+from crewlet.features.work.tracker.reads.surroundings import GOAL_YES
 from crewlet.features.work.tracker.records import RESTORED, UNDONE
 from crewlet.features.work.tracker.results import CommentView, Detail, Entry
 from crewlet.features.work.tracker.schema import position_text
@@ -164,7 +165,8 @@ async def _post_once(
 
 def _is_reply(change: Entry) -> bool:
     """Whether the node tells a person what their comment has done."""
-    return change.by == NODE and change.turn == AUTOMERGE_REPLY_TAG
+    is_reply = change.turn == AUTOMERGE_REPLY_TAG or change.turn.startswith(GOAL_YES)
+    return change.by == NODE and is_reply
 
 
 async def _thread_of_comment(

@@ -63,6 +63,8 @@ class Oracle:
         self.is_out_of_order = self.is_chased = False
         self.objectors = set()
         self.is_stopped = self.has_person_stopped = False
+        self.has_unseen = False
+        """A colleague has written on the item, and no request has quoted that to the approver."""
         self._commit()
 
     def _commit(self):
@@ -120,6 +122,7 @@ class Oracle:
                 self.has_pull = True
             case "asked":
                 self.is_shown = self.auto_asks = True
+                self.has_unseen = False
             case "chase" | "chase-ended":
                 self.is_chased = what == "chase"
         self.is_shown |= self.has_pull and self.has_passed
@@ -127,6 +130,7 @@ class Oracle:
     def _of_person(self, what, by):
         match what:
             case "approve":
+                self.has_unseen = False
                 self._yes("command")
             case "refuse" | "reason":
                 self._no()
@@ -191,7 +195,11 @@ class Oracle:
         effect = self.effect_of(comment)
         if self.waits:
             self.left_waiting.add(comment.place)
-        if effect == "yes":
+        if comment.place == "item" and effect != "courtesy":
+            self.has_unseen = comment.by != APPROVER or (self.has_unseen and effect != "yes")
+        if effect == "yes" and self.has_unseen:
+            self._yes_for_the_forge_alone(comment.place)
+        elif effect == "yes":
             self._yes(comment.what)
         elif effect == "no":
             self._no()
@@ -212,6 +220,12 @@ class Oracle:
         self.is_stopped = self.has_person_stopped = False
         self.objectors = set()
         self.left_waiting = set()
+
+    def _yes_for_the_forge_alone(self, place):
+        """It ends a stop and the words on the forge, but merges nothing over those on the item."""
+        self._yes("")
+        self.objectors = {WRITER}
+        self.left_waiting = {place}
 
     def _no(self):
         self.auto_asks = self.has_person_stopped = True

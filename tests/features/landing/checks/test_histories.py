@@ -82,7 +82,8 @@ def acts_after_a_stop(seed, *, is_eager):
 def step_in(hint):
     """Return the act of a person who does what the sentence says."""
     if "omment `crewlet approve`" in hint.next_step:
-        return f"go-ahead:{APPROVER}:{PLACES[hint.post.thread]}"
+        place = "item" if "in the tracker" in hint.next_step else PLACES[hint.post.thread]
+        return f"go-ahead:{APPROVER}:{place}"
     if "crewlet approve" in hint.next_step:
         return "approve"
     return "" if hint.post.by == UNKNOWN else f"review:{hint.post.by}"

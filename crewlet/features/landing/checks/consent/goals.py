@@ -18,7 +18,7 @@ from crewlet.features.approvals.grammar import ParsedComment, read_comment
 from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.consent import automerge_comment
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.acts import whole_seconds
+from crewlet.features.landing.checks.machine.acts import Act, whole_seconds
 from crewlet.features.landing.checks.machine.comment_rules import is_waiting
 from crewlet.features.landing.checks.people.holds import TASK_FIELDS
 from crewlet.features.landing.checks.people.items import ItemWriter
@@ -85,6 +85,9 @@ async def _reply_on_goal(host: Host, delivery: Delivery, change: Change) -> None
     if parsed.meaning == "go-ahead" and is_own and delivery.sender in approvers:
         tag = f"{GOAL_YES}{position}"
         text = sentences.goal_approved(key, delivery.sender)
+        yes = Act(effect="goal_yes", by=delivery.sender, at=at, position=position, field="comment")
+        if await _is_from_forge(tracker, goal, yes):
+            text = sentences.goal_approved_on_forge(key, delivery.sender)
     elif (
         (parsed.automerge and is_own and delivery.sender in approvers)
         or parsed.meaning == "courtesy"
@@ -96,6 +99,13 @@ async def _reply_on_goal(host: Host, delivery: Delivery, change: Change) -> None
         text = sentences.how_to_release_parts(key, approvers)
     writer = ItemWriter(host.state_logs, goal.assignee or "", tag, outsider=False)
     await writer.comment(derived_op_id(at, delivery.position, step="goal"), key=key, text=text)
+
+
+async def _is_from_forge(tracker: TrackerReader, goal: Detail, comment: Act) -> bool:
+    if tracker.reads.forge is None:
+        return False
+    (as_written, *_), _ = await tracker.reads.forge.complete(goal.id, [comment])
+    return bool(as_written.thread)
 
 
 def _parse_comment(host: Host, goal: Detail, number: str | None) -> ParsedComment:

@@ -146,6 +146,13 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return is_review and (self.effect == "yes" or bool(self.commit))
 
     @property
+    def is_known_on_forge(self) -> bool:
+        """Whether it was posted there, or only holds the work, which the status comment says."""
+        is_bare_refusal = self.effect == "no" and not (self.field or self.event_id)
+        only_holds = is_bare_refusal or self.field == "state" or self.effect in ("off", "brake")
+        return bool(self.thread) or only_holds
+
+    @property
     def is_objection(self) -> bool:
         """Whether it makes the node ask before a merge, until an approval has ended it."""
         return self.effect not in (*HARMLESS_EFFECTS, "stop")
@@ -185,11 +192,13 @@ def could_commenter_see(one: Act, comment: Act) -> bool:
     """Whether the author of `comment` could read all of `one`, an act on the same item.
 
     The tracker may have only a part of a post from the forge, or have got it after the comment. A
-    person who comments on the forge can still read all of it there.
+    person who comments on the forge can still read all of it there, but nothing that was written in
+    the tracker.
     """
     is_late = bool(one.thread) and comment.review is None and not _was_read_before(one, comment)
     is_whole = not (one.is_cut or is_late) or bool(one.thread and comment.thread)
-    return one.by == comment.by or (is_whole and not one.is_from_elsewhere)
+    is_there = not one.is_from_elsewhere and (one.is_known_on_forge or not comment.thread)
+    return one.by == comment.by or (is_whole and is_there)
 
 
 def sorted_by_time(acts: Sequence[Act]) -> tuple[Act, ...]:

@@ -143,6 +143,13 @@ class Consent(Struct, frozen=True, kw_only=True):
         written = self._as_written(approval)
         shown = set(approval.shown_act_ids or ())
         still_counting = {one.id for one in self.objections}
+        in_tracker = (one for one in self.acts if one.is_own and one.field and not one.thread)
+        own_yeses = [one for one in in_tracker if (one.effect, one.by) == ("yes", approval.by)]
+
+        def could_read(one: Act) -> bool:
+            """What they could read at a yes in the tracker, they know on the forge too."""
+            comments = (written, *(yes for yes in own_yeses if not is_later(one, yes)))
+            return any(could_commenter_see(one, comment) for comment in comments)
 
         def is_unseen(one: Act) -> bool:
             is_by_approver = one.by == approval.by.removeprefix("operator ")
@@ -150,7 +157,7 @@ class Consent(Struct, frozen=True, kw_only=True):
             # work itself (`is_own`), they know all their acts, and those they could read there.
             is_seen = is_by_approver and bool(one.thread)
             if approval.is_own:
-                is_seen = is_by_approver or (one.is_own and could_commenter_see(one, written))
+                is_seen = is_by_approver or (one.is_own and could_read(one))
             return approval.shown_act_ids is not None and one.id in still_counting and not is_seen
 
         unshown = (

@@ -113,7 +113,8 @@ def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hi
         steps = steps_to_merge(
             landing, objections, audience, has_approval=has_approval, reviewers=reviewers
         )
-        who, how = _describe_steps(landing, steps, post, audience)
+        where = _where_to_comment(landing, situation, post, audience)
+        who, how = _describe_steps(landing, steps, post, audience, where)
         text = " ".join(filter(None, (_objectors_sentence(steps, objections, audience), who, how)))
         follows_agent_reply = post.handled_as == "words" and bool(post.field)
         names_request = bool(landing.request) and landing.request in how
@@ -273,15 +274,32 @@ def _objectors_sentence(steps: RequiredSteps, objections: Objections, audience: 
     return f"{describe_objectors(objections, audience)}, so a colleague's review is no yes."
 
 
+def _where_to_comment(landing: Landing, situation: Situation, post: Act, audience: Audience) -> str:
+    """Name the item if an approval in the post's thread would miss an objection there, or ''.
+
+    The forge has nothing of the tracker, so only what a request has quoted counts as shown.
+    """
+    asked = {post.by} if post.by in audience.approvers else set(audience.approvers)
+    unseen = (
+        one
+        for one in situation.consent.objections
+        if one.is_own and not (one.is_known_on_forge or one.is_from_elsewhere)
+        if asked - {one.by} and one.id not in landing.act_shown_at
+    )
+    if not (post.thread and landing.keys and any(unseen)):
+        return ""
+    return f" on {landing.keys[0]} in the tracker"
+
+
 def _describe_steps(
-    landing: Landing, steps: RequiredSteps, post: Act, audience: Audience
+    landing: Landing, steps: RequiredSteps, post: Act, audience: Audience, where: str
 ) -> tuple[str, str]:
     """Return two sentences: who may approve, and what the post's writer can do to merge."""
     names = audience.listed(audience.approvers, "or")
     may_comment = post.by in audience.approvers and bool(steps.comment)
     approval = f"run `{steps.command}`"
     if steps.comment:
-        approval = f"{'' if may_comment else f'ask {names} to '}comment `{steps.comment}`"
+        approval = f"{'' if may_comment else f'ask {names} to '}comment `{steps.comment}`{where}"
     review = _review(steps, post, audience)
     if steps.needs_dismissal:  # first, as its message may void an approval
         rest = [review, approval if steps.needs_approver else ""]

@@ -162,7 +162,8 @@ def who_objects(acts: Sequence[Act]) -> str:
     if last.goal and all(
         one.goal == last.goal and not (one.is_from_elsewhere or one.is_cut) for one in acts
     ):
-        text += f" An approver's comment `{APPROVE}` on {last.goal} ends that for all its parts."
+        goal = last.goal if all(one.thread for one in acts) else f"{last.goal} in the tracker"
+        text += f" An approver's comment `{APPROVE}` on {goal} ends that for all its parts."
     return text
 
 
@@ -297,6 +298,14 @@ def how_to_release_parts(goal: str, approvers: Sequence[str]) -> str:
 
 def goal_approved(goal: str, approver: str) -> str:
     return f"`{approver}` has approved, so the comments above no longer stop the parts of {goal}."
+
+
+def goal_approved_on_forge(goal: str, approver: str) -> str:
+    return (
+        f"`{approver}` has approved on the forge, so the comments there no longer stop the parts "
+        f"of {goal}. If a colleague has written in the tracker, comment `{APPROVE}` on {goal} in "
+        "the tracker too."
+    )
 
 
 def filed_for_outsider(key: str) -> str:
