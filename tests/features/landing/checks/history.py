@@ -81,6 +81,7 @@ class Play:
         elif self._is_open or not needs_pull:
             if act == "approve":  # its giver is first shown all that the node has read
                 self._give(inputs.RequestRefreshed(self._consent, shown_at=self.now))
+                self._note("shown")
             self.history.append(event)
             try:
                 self._outside(event)

@@ -64,13 +64,14 @@ class Oracle:
         self.objectors = set()
         self.is_stopped = self.has_person_stopped = False
         self.has_unseen = False
-        """A colleague has written on the item, and no request has quoted that to the approver."""
+        """A colleague has written on the item, and the approver was not shown that."""
         self._commit()
 
     def _commit(self):
         self.yes = ""
         self.is_claimed = self.has_passed = self.has_verdict = self.is_shown = False
         self.has_bug = self.is_doubtful = self.is_ci_green = self.is_commit_stopped = False
+        self.has_review = False
         self.left_waiting = set()
 
     def _note_order(self, event):
@@ -129,8 +130,9 @@ class Oracle:
 
     def _of_person(self, what, by):
         match what:
-            case "approve":
+            case "shown":
                 self.has_unseen = False
+            case "approve":
                 self._yes("command")
             case "refuse" | "reason":
                 self._no()
@@ -140,8 +142,9 @@ class Oracle:
                 self._review(by)
             case "wordy-review":
                 self._words(by)
-            case "dismiss" if self.yes == "review":
-                self.yes = ""
+            case "dismiss":
+                self.has_review = False
+                self.yes = "" if self.yes == "review" else self.yes
             case "moved":
                 self.has_person_stopped = True
                 self._set_back()
@@ -168,6 +171,7 @@ class Oracle:
 
     def _review(self, by):
         self.objectors.discard(by)
+        self.has_review = True
         if self.objectors or self.is_stopped or self.has_person_stopped:
             self.left_waiting = set() if self.has_unread else {"pull"}
         else:
@@ -209,6 +213,7 @@ class Oracle:
     def _words(self, by):
         self.auto_asks = True
         self.objectors.add(by)
+        self.has_review = False
         self.yes = ""
         if by != UNKNOWN:
             self.has_unread = True
@@ -222,9 +227,10 @@ class Oracle:
         self.left_waiting = set()
 
     def _yes_for_the_forge_alone(self, place):
-        """It ends a stop and the words on the forge, but merges nothing over those on the item."""
-        self._yes("")
-        self.objectors = {WRITER}
+        """It ends a stop and the words on the forge. Those on the item need their own review."""
+        objectors = self.objectors & {WRITER}
+        self._yes("review" if self.has_review and not objectors else "")
+        self.objectors = objectors
         self.left_waiting = {place}
 
     def _no(self):
