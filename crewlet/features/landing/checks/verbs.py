@@ -264,6 +264,11 @@ async def _work_on(host: Host, key: str, *, delegated: bool = False) -> list[Wor
     With `delegated`, return those on which colleagues have helped. Raises Refused for an unknown or
     purged item.
     """
+    if controllers := host.find(LandingControllers):
+        try:  # right after an upgrade, some branches have no landing yet
+            await controllers.before_use()
+        except LogRefusal as error:
+            raise refused(error) from None
     if key.startswith("approval-"):
         landings = await LandingStore(host.store).open()
         return [

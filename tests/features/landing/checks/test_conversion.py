@@ -12,6 +12,7 @@ from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.landing import Hold
+from crewlet.features.landing.checks.merging.controllers import LandingControllers
 from crewlet.features.landing.checks.upgrade.feature import _Conversion
 from crewlet.features.landing.checks.upgrade.step import PENDING, WORK
 from tests.features.landing.checks.exploration import finding, work
@@ -46,6 +47,21 @@ def test_a_recorded_branch_gets_its_landing_and_the_old_rows_go():
         assert landing.made_for_item == (await team.item()).id
         store = controller_of(team).host.store
         assert not await WORK.keys(store) and not await PENDING.get(store, "")
+
+    in_shop(test)
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(4275)
+def test_a_read_right_after_the_start_has_the_recorded_branch():
+    async def test(team):
+        await file(team)
+        host = controller_of(team).host
+        await WORK.put(host.store, digest_of(b"ENG-1"), [PASSED])
+        await PENDING.put(host.store, "", True)
+        host.find(LandingControllers).before_use = _Conversion(host).run_once
+        (branch,) = await team.first.ask("workspace.branches", key="ENG-1")
+        assert branch["branch"] == PASSED.branch
 
     in_shop(test)
 
