@@ -43,7 +43,6 @@ roles:
 """
 TURNS: Final = 10
 ROUNDS: Final = 3
-AT_ONCE: Final = 50
 SETTLE_S: Final = 4.0
 """Long enough for a node to pack the logs of its last turns, and to index them."""
 
@@ -60,11 +59,12 @@ async def answer(turn: Turn) -> str:
 
 def run(*, quick: bool) -> Report:
     report = Report("erasure")
-    asyncio.run(measure(report, (600, 1800) if quick else (1000, 100_000)))
+    sizes, at_once = ((600, 1800), 4) if quick else ((1000, 100_000), 50)
+    asyncio.run(measure(report, sizes, at_once))
     return report
 
 
-async def measure(report: Report, sizes: tuple[int, int]) -> None:
+async def measure(report: Report, sizes: tuple[int, int], at_once: int) -> None:
     """A ratio refers to the smaller size, or to the usual call."""
     costs = []
     for size in sizes:
@@ -84,7 +84,7 @@ async def measure(report: Report, sizes: tuple[int, int]) -> None:
             )
             if size == sizes[1]:
                 _compare_costs(report, sizes, costs)
-                await _beside_erasures(report, node)
+                await _beside_erasures(report, node, at_once)
 
 
 def _compare_costs(
@@ -157,18 +157,18 @@ async def _taught(node: Node, turns: int = TURNS, readers: int = 2) -> str:
     return name
 
 
-async def _beside_erasures(report: Report, node: Node) -> None:
+async def _beside_erasures(report: Report, node: Node, at_once: int) -> None:
     async def call_code() -> None:
         await node.request("code", "q" * 300, conversation="other")
 
-    customers = [f"customer-{1 + n}" for n in range(AT_ONCE)]
+    customers = [f"customer-{1 + n}" for n in range(at_once)]
     await _until_idle(node, SETTLE_S)
     await _compare_calls(
         report, "code", call_code, [_erase(node, "code", n, TURNS) for n in customers]
     )
-    teachers = [await _taught(node, 1, readers=0) for _ in range(AT_ONCE // 2)]
-    teachers += [f"learner-{next(_numbers)}" for _ in range(AT_ONCE // 2)]
-    for name in teachers[AT_ONCE // 2 :]:
+    teachers = [await _taught(node, 1, readers=0) for _ in range(at_once // 2)]
+    teachers += [f"learner-{next(_numbers)}" for _ in range(at_once // 2)]
+    for name in teachers[at_once // 2 :]:
         await _ask(node, name)
     erasures = [_erase(node, "lead", name, 1) for name in teachers]
     await _until_idle(node, SETTLE_S)
@@ -191,7 +191,9 @@ async def _compare_calls(
     while not erasing.done():
         during.append(await took_ms())
     await erasing
-    report.add(f"{AT_ONCE} erasures at `{seat}`, s", "during", "", time.perf_counter() - began)
+    report.add(
+        f"{len(erasures)} erasures at `{seat}`, s", "during", "", time.perf_counter() - began
+    )
     # The slowest of many calls is slower than that of 60, also without an erasure.
     afterwards = [await took_ms() for _ in during]
     for name, figure in (("median", median), ("90th percentile", _p90), ("slowest", max)):
