@@ -112,6 +112,7 @@ async def branches(host: Host, args: OfItem, caller: Caller) -> Rows:
 async def review(host: Host, args: ReviewsOf, caller: Caller) -> Rows:
     from crewlet.features.landing.checks.consent.reviews import reviews  # it imports the tracker
 
+    await _prepare_landings(host)
     try:
         for one in await reviews(host, args.of, caller):
             yield one
@@ -218,6 +219,7 @@ async def diff(host: Host, args: DiffOf, caller: Caller) -> Rows:
 async def parts_diff(host: Host, args: PartsOf, caller: Caller) -> Rows:
     from crewlet.features.landing.checks.people.parts import diff_of_parts  # as in `review`
 
+    await _prepare_landings(host)
     try:
         yield await diff_of_parts(host, args.key, binary=args.binary, has_files=args.files)
     except LogRefusal as error:
@@ -258,17 +260,22 @@ async def _diff_range(host: Host, args: DiffOf) -> tuple[str, str, str]:
     )
 
 
+async def _prepare_landings(host: Host) -> None:
+    """Right after an upgrade, some branches have no landing yet. Raises Refused."""
+    if controllers := host.find(LandingControllers):
+        try:
+            await controllers.before_use()
+        except LogRefusal as error:
+            raise refused(error) from None
+
+
 async def _work_on(host: Host, key: str, *, delegated: bool = False) -> list[Work]:
     """Return the branches of the item `key`, or the branch of the request with that id.
 
     With `delegated`, return those on which colleagues have helped. Raises Refused for an unknown or
     purged item.
     """
-    if controllers := host.find(LandingControllers):
-        try:  # right after an upgrade, some branches have no landing yet
-            await controllers.before_use()
-        except LogRefusal as error:
-            raise refused(error) from None
+    await _prepare_landings(host)
     if key.startswith("approval-"):
         landings = await LandingStore(host.store).open()
         return [
