@@ -144,11 +144,12 @@ class Consent(Struct, frozen=True, kw_only=True):
         shown = set(approval.shown_act_ids or ())
         still_counting = {one.id for one in self.objections}
         in_tracker = (one for one in self.acts if one.is_own and one.field and not one.thread)
-        own_yeses = [one for one in in_tracker if (one.effect, one.by) == ("yes", approval.by)]
+        own_yeses = (one for one in in_tracker if (one.effect, one.by) == ("yes", approval.by))
+        earlier_yeses = [one for one in own_yeses if not is_later(one, written)]
 
         def could_read(one: Act) -> bool:
             """What they could read at a yes in the tracker, they know on the forge too."""
-            comments = (written, *(yes for yes in own_yeses if not is_later(one, yes)))
+            comments = (written, *(yes for yes in earlier_yeses if not is_later(one, yes)))
             return any(could_commenter_see(one, comment) for comment in comments)
 
         def is_unseen(one: Act) -> bool:
