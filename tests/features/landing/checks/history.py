@@ -79,9 +79,9 @@ class Play:
         elif act == "chase":
             self._chase()
         elif self._is_open or not needs_pull:
-            if act == "approve":  # its giver is first shown all that the node has read
+            # Its giver is first shown all that the node has read, unless the work is not ready.
+            if act == "approve" and (self.landing.is_mergeable or self.landing.state == "approved"):
                 self._give(inputs.RequestRefreshed(self._consent, shown_at=self.now))
-                self._note("shown")
             self.history.append(event)
             try:
                 self._outside(event)

@@ -130,9 +130,8 @@ class Oracle:
 
     def _of_person(self, what, by):
         match what:
-            case "shown":
-                self.has_unseen = False
             case "approve":
+                self.has_unseen = False
                 self._yes("command")
             case "refuse" | "reason":
                 self._no()
