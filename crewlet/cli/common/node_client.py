@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 from collections.abc import Generator, Iterator, Mapping
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -88,6 +88,21 @@ def _say_effect(row: object) -> None:
     """Print which items the call has held or freed, whichever command has made it."""
     if isinstance(row, dict) and (effect := row.get("merge_effect")):
         click.echo(f"crewlet: {visible(str(effect))}", err=True)
+
+
+@contextmanager
+def if_readable(what: str) -> Iterator[None]:
+    """Let a command go on without `what`, and say so if reading it fails.
+
+    A read that the node never serves is no failure: one for people in a turn's process, or one of
+    a feature that the node lacks.
+    """
+    try:
+        yield
+    except NotServed, UnknownVerb:
+        pass
+    except Failed as error:
+        click.echo(f"crewlet: {visible(f'could not read {what}: {error}')}", err=True)
 
 
 def ask_one(data: Path, verb: str, args: Mapping[str, object]) -> bytes:

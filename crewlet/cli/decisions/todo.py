@@ -12,7 +12,7 @@ import click
 from crewlet.cli.common import stdout as sink
 from crewlet.cli.common.automerge import wants_to_keep
 from crewlet.cli.common.exits import OK, Failed, of_acts
-from crewlet.cli.common.node_client import NoNode, NoReply, NotServed, ask
+from crewlet.cli.common.node_client import NoNode, NoReply, NotServed, ask, if_readable
 from crewlet.cli.common.options import ITEM_KEY, automerge_option, examples, remote_options
 from crewlet.cli.common.output import Output, encode, note
 from crewlet.cli.common.table import Column
@@ -89,7 +89,7 @@ def todo(person: str | None, data: Path, out: Output) -> None:
 
 def _quotes(data: Path) -> dict[str, list[str]]:
     """Return the changed lines of protected files, by the id of the request to merge them."""
-    with suppress(Failed):  # the node refuses the call if an agent's turn runs this command
+    with if_readable("the changes to protected files"):
         return {one["request"]: quoted_lines(one["quotes"]) for one in reviews(data)}
     return {}
 

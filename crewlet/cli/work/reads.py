@@ -3,14 +3,12 @@
 import json
 import sys
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import Any, Final
 
 import click
 
 from crewlet.cli.common import stdout as sink
-from crewlet.cli.common.exits import Failed
-from crewlet.cli.common.node_client import ask
+from crewlet.cli.common.node_client import ask, if_readable
 from crewlet.cli.common.output import Output, encode, note
 from crewlet.cli.common.remote_command import group
 from crewlet.cli.common.state import Json, StateCall, read_options
@@ -128,7 +126,7 @@ def show(call: StateCall, out: Output, key: str, web: bool) -> None:
             "work.show", {"key": key, "comments": ROWS_PER_CALL, "comments_before": first}
         )
         item["comments"][:0] = earlier["comments"]
-    with suppress(Failed):  # the node refuses these reads to a turn's process
+    with if_readable(f"the branches and checks of {item['key']}"):
         if branches := branches_of(call.data, item["key"]):
             item["branches"] = branches
         if item["state"] not in ("done", "dropped"):
