@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from crewlet.events.bodies import WorkItem
 from crewlet.features.landing.checks.machine import inputs, pull_inputs, rules
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.consent import Lineage, consent_of
+from crewlet.features.landing.checks.machine.consent import Lineage, consent_of, name_of_item
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import (
     NEVER,
@@ -33,6 +33,7 @@ from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
 
 ITEM = Item("ENG-1", "id-1")
+ANCESTOR = name_of_item(ITEM.id)
 SOURCE = LastTurn(
     origin=Origin(turn_id="t", work_item=WorkItem(backend="tracker", id=ITEM.key)),
     conversation="tracker:ENG-1",
@@ -96,8 +97,8 @@ def decided(landing, answer, text="", **other):
 
 def having(*acts):
     """What these acts mean, all on the work's own item."""
-    own = tuple(replace(one, is_own=True, where="on ENG-1") for one in acts)
-    return consent_of(Lineage(acts=own, roots=("",)))
+    own = tuple(replace(one, is_own=True, where="on ENG-1", ancestor=ANCESTOR) for one in acts)
+    return consent_of(Lineage(acts=own, roots=(ANCESTOR,)))
 
 
 def inputs_for(landing):

@@ -26,6 +26,7 @@ from crewlet.features.landing.checks.machine.pull_rules import needs_full_read
 from crewlet.features.landing.checks.machine.transitions import timestamped
 from crewlet.turns.runs.request import Verdict
 from tests.features.landing.checks.exploration import (
+    ANCESTOR,
     HOLD,
     ITEM,
     SOURCE,
@@ -296,7 +297,9 @@ class Play:
                 return
             if replace(self.landing, changed_at=landing.changed_at) == landing:
                 break
-        situation = hint.Situation(consent=self._consent, merge=self.merge, now=self.now)
+        situation = hint.Situation(
+            consent=self._consent, merge=self.merge, now=self.now, ancestor=ANCESTOR
+        )
         self.hints = hint.hints(self.landing, situation, Audience([APPROVER]))
         self.history += [Event("told", place=PLACES[one.post.thread]) for one in self.hints]
         self._note("rest")

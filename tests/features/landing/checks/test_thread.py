@@ -24,7 +24,7 @@ from crewlet.features.landing.checks.machine.verdict import CheckResult
 from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.turns.runs.request import Verdict
 from tests.features.approvals.test_grammar import without_command
-from tests.features.landing.checks.exploration import ITEM, START, having, work
+from tests.features.landing.checks.exploration import ANCESTOR, ITEM, START, having, work
 from tests.features.landing.checks.hint_texts import BY_COMMENT
 from tests.features.landing.checks.history import Play
 
@@ -79,7 +79,7 @@ def hints(row, posts, approvers=("ada",), merge="ask", **audience):
     acts = (
         with_effect_on_merge(row, facts, one) if one.field == "comment" else one for one in posts
     )
-    situation = hint.Situation(consent=having(*acts), merge=merge, now=at(99))
+    situation = hint.Situation(consent=having(*acts), merge=merge, now=at(99), ancestor=ANCESTOR)
     return hint.hints(row, situation, Audience(approvers, **audience))
 
 

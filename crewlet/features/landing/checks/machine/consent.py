@@ -150,7 +150,8 @@ class Consent(Struct, frozen=True, kw_only=True):
         def could_read(one: Act) -> bool:
             """What they could read at a yes in the tracker, they know on the forge too."""
             comments = (written, *(yes for yes in earlier_yeses if not is_later(one, yes)))
-            return any(could_commenter_see(one, comment) for comment in comments)
+            there = (comment for comment in comments if self._is_in_place_of(one, comment))
+            return any(could_commenter_see(one, comment) for comment in there)
 
         def is_unseen(one: Act) -> bool:
             is_by_approver = one.by == approval.by.removeprefix("operator ")
@@ -165,6 +166,18 @@ class Consent(Struct, frozen=True, kw_only=True):
             one for one in acts if one.effect not in HARMLESS_EFFECTS and one.id not in shown
         )
         return [one for one in unshown if is_later(one, written) or is_unseen(one)]
+
+    def _is_in_place_of(self, one: Act, approval: Act) -> bool:
+        """Whether the act is on the item, or in the chat or thread, where the approval was given.
+
+        One branch may have the work of several items and of a chat.
+        """
+        if approval.ancestor:
+            is_in_thread = bool(one.thread) and one.thread == approval.thread
+            return is_in_thread or one.ancestor == approval.ancestor
+        # An approval in a chat is not in the lineage, and has no position in the tracker.
+        is_in_chat = not (approval.position or all(map(is_item, self.lineage.roots)))
+        return not (is_in_chat and is_item(one.ancestor))
 
     def _as_written(self, approval: Act) -> Act:
         """Return the comment that gave the approval, if any. Only it has the forge's time."""

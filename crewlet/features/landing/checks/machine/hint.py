@@ -22,7 +22,7 @@ from crewlet.features.landing.checks.machine.advice import (
     describe_objectors,
     steps_to_merge,
 )
-from crewlet.features.landing.checks.machine.consent import Consent
+from crewlet.features.landing.checks.machine.consent import Consent, name_of_item
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.objections import objections as objections_of
 from crewlet.features.landing.checks.machine.pull import Objections
@@ -78,7 +78,7 @@ class Situation(Struct, frozen=True, kw_only=True):
     consent: Consent
     merge: str
     now: datetime
-    ancestor: str = ""
+    ancestor: str
 
 
 def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hint]:
@@ -275,20 +275,26 @@ def _objectors_sentence(steps: RequiredSteps, objections: Objections, audience: 
 
 
 def _where_to_comment(landing: Landing, situation: Situation, post: Act, audience: Audience) -> str:
-    """Name the item if an approval in the post's thread would miss an objection there, or ''.
+    """Name the items with objections if an approval in the post's thread would miss one, or ''.
 
-    The forge has nothing of the tracker, so only what a request has quoted counts as shown.
+    The forge has nothing of the tracker, and an item nothing of another. So from those places, only
+    what a request has quoted counts as shown.
     """
     asked = {post.by} if post.by in audience.approvers else set(audience.approvers)
-    unseen = (
+    unquoted = [
         one
         for one in situation.consent.objections
-        if one.is_own and not (one.is_known_on_forge or one.is_from_elsewhere)
+        if one.is_own
+        and not one.is_from_elsewhere
+        and not (one.thread and post.thread == one.thread)
         if asked - {one.by} and one.id not in landing.act_shown_at
-    )
-    if not (post.thread and landing.keys and any(unseen)):
+    ]
+    places = {one.ancestor for one in unquoted}
+    keys = sorted(one.key for one in landing.items if name_of_item(one.id) in places)
+    is_missed_on_forge = post.thread and not all(one.is_known_on_forge for one in unquoted)
+    if not (keys and (is_missed_on_forge or places != {situation.ancestor})):
         return ""
-    return f" on {landing.keys[0]} in the tracker"
+    return f" on {' and on '.join(keys)} in the tracker"
 
 
 def _describe_steps(
