@@ -89,9 +89,10 @@ def todo(person: str | None, data: Path, out: Output) -> None:
 
 def _quotes(data: Path) -> dict[str, list[str]]:
     """Return the changed lines of protected files, by the id of the request to merge them."""
+    waiting = []
     with if_readable("the changes to protected files"):
-        return {one["request"]: quoted_lines(one["quotes"]) for one in reviews(data)}
-    return {}
+        waiting = reviews(data)
+    return {one["request"]: quoted_lines(one["quotes"]) for one in waiting}
 
 
 def _title_and_words(data: Path, row: Row) -> Iterator[str]:
