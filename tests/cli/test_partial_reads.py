@@ -22,7 +22,7 @@ REQUEST = {"id": "approval-1", "tool": MERGE}
 @pytest.mark.parametrize(
     ("line", "row", "missing"),
     [
-        ("work show ENG-1", ITEM, "the branches and checks of ENG-1"),
+        ("work show ENG-1", ITEM, "all details of ENG-1"),
         ("todo", REQUEST, "the changes to protected files"),
     ],
 )

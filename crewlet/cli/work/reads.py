@@ -126,7 +126,7 @@ def show(call: StateCall, out: Output, key: str, web: bool) -> None:
             "work.show", {"key": key, "comments": ROWS_PER_CALL, "comments_before": first}
         )
         item["comments"][:0] = earlier["comments"]
-    with if_readable(f"the branches and checks of {item['key']}"):
+    with if_readable(f"all details of {item['key']}"):
         if branches := branches_of(call.data, item["key"]):
             item["branches"] = branches
         if item["state"] not in ("done", "dropped"):
