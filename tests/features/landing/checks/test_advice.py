@@ -7,10 +7,12 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import hint
 from crewlet.features.landing.checks.machine.advice import Audience
+from crewlet.features.landing.checks.machine.consent import Lineage, consent_of
 from crewlet.features.landing.checks.machine.landing import HandledComment, Pass
 from crewlet.features.landing.checks.machine.pull import ChangeRequest, Objections, ReviewRequest
 from crewlet.features.landing.checks.machine.snapshot_rules import with_pull
 from crewlet.features.landing.forge.status_text import of_open
+from tests.features.landing.checks.exploration import ANCESTOR
 from tests.features.landing.checks.hint_texts import BY_COMMENT
 from tests.features.landing.checks.test_thread import (
     ASKING,
@@ -170,3 +172,20 @@ def test_a_yes_that_did_not_count_is_told_why_and_anew(days, why):
     (found,) = hints(row, [why_not, late])
     assert why in found.text and found.next_step == BY_COMMENT
     assert found.since > told(IN_CI, "ada: Why")[0].since
+
+
+@pytest.mark.certifies(4701)
+@pytest.mark.parametrize("is_quoted", [False, True])
+def test_unquoted_words_in_the_branchs_chat_need_the_command(is_quoted):
+    bobs, adas = (replace(one, thread=0, is_own=True) for one in thread("bob: Wait | ada: Why"))
+    bobs = replace(bobs, ancestor="conversation dev plans", field="", position=0)
+    lineage = Lineage(
+        acts=(bobs, replace(adas, ancestor=ANCESTOR)), roots=(bobs.ancestor, ANCESTOR)
+    )
+    situation = hint.Situation(
+        consent=consent_of(lineage), merge="ask", now=at(99), ancestor=ANCESTOR
+    )
+    row = replace(ASKING, pull=None, act_shown_at={bobs.id: at(30)} if is_quoted else {})
+    (found,) = hint.hints(row, situation, Audience(["ada"]))
+    step = "Comment `crewlet approve`" if is_quoted else f"Run `crewlet approve {ID}`"
+    assert found.next_step == f"{step} to merge."

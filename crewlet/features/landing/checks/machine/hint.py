@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.common.wording import counted
@@ -22,7 +23,7 @@ from crewlet.features.landing.checks.machine.advice import (
     describe_objectors,
     steps_to_merge,
 )
-from crewlet.features.landing.checks.machine.consent import Consent, name_of_item
+from crewlet.features.landing.checks.machine.consent import Consent, is_item, name_of_item
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.objections import objections as objections_of
 from crewlet.features.landing.checks.machine.pull import Objections
@@ -113,7 +114,10 @@ def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hi
         steps = steps_to_merge(
             landing, objections, audience, has_approval=has_approval, reviewers=reviewers
         )
-        where = _where_to_comment(landing, situation, post, audience)
+        unquoted = _unquoted(landing, situation.consent, post, audience)
+        if not all(is_item(one.ancestor) for one in unquoted):
+            steps = replace(steps, comment="")  # no item shows a chat, but the command does
+        where = _where_to_comment(landing, situation.ancestor, post, unquoted)
         who, how = _describe_steps(landing, steps, post, audience, where)
         text = " ".join(filter(None, (_objectors_sentence(steps, objections, audience), who, how)))
         follows_agent_reply = post.handled_as == "words" and bool(post.field)
@@ -274,25 +278,30 @@ def _objectors_sentence(steps: RequiredSteps, objections: Objections, audience: 
     return f"{describe_objectors(objections, audience)}, so a colleague's review is no yes."
 
 
-def _where_to_comment(landing: Landing, situation: Situation, post: Act, audience: Audience) -> str:
-    """Name the items with objections if an approval in the post's thread would miss one, or ''.
+def _unquoted(landing: Landing, consent: Consent, post: Act, audience: Audience) -> list[Act]:
+    """Return colleagues' objections on the work's own places that no request has quoted whole.
 
-    The forge has nothing of the tracker, and an item nothing of another. So from those places, only
-    what a request has quoted counts as shown.
+    Those in the forge thread of `post` are left out, because its writer can read them there.
     """
     asked = {post.by} if post.by in audience.approvers else set(audience.approvers)
-    unquoted = [
+    own = (one for one in consent.objections if one.is_own and not one.is_from_elsewhere)
+    return [
         one
-        for one in situation.consent.objections
-        if one.is_own
-        and not one.is_from_elsewhere
-        and not (one.thread and post.thread == one.thread)
+        for one in own
         if asked - {one.by} and one.id not in landing.act_shown_at
+        if not one.thread or one.thread != post.thread
     ]
+
+
+def _where_to_comment(landing: Landing, ancestor: str, post: Act, unquoted: Sequence[Act]) -> str:
+    """Name the items with those objections if an approval beside `post` would miss one, or ''.
+
+    The forge has nothing of the tracker, and an item nothing of another.
+    """
     places = {one.ancestor for one in unquoted}
     keys = sorted(one.key for one in landing.items if name_of_item(one.id) in places)
     is_missed_on_forge = post.thread and not all(one.is_known_on_forge for one in unquoted)
-    if not (keys and (is_missed_on_forge or places != {situation.ancestor})):
+    if not (keys and (is_missed_on_forge or places != {ancestor})):
         return ""
     return f" on {' and on '.join(keys)} in the tracker"
 
