@@ -188,10 +188,10 @@ class Fleet:
         if self.networks is not None:
             self.networks.close()
 
-    async def boot(self) -> None:
+    async def boot(self, failpoint: str = "") -> None:
         """Start all nodes and wait until they share the seats."""
         for node in self.nodes:
-            node.start()
+            node.start(failpoint)
         for node in self.nodes:
             await node.up()
         await until(self.settled, 30, "every seat has an owner")

@@ -14,16 +14,18 @@ from tests.chaos.processes import NodeProcess
 
 BUDGET = 25
 
+DIES_UNSETTLED = "after_dlq_before_term:1=kill"
+"""Each node has it from its start, because any of them may be the one to store the dead letter."""
+
 
 async def _restart(node: NodeProcess, deaths: list[str]) -> None:
-    """Restart the node when it has died. The last ones also die between storing the dead letter
-    and settling its message."""
+    """Restart the node when it has died. After the budget, it lives to settle the message."""
     while True:
         if not node.running:
             deaths.append(node.name)
-            late = BUDGET - 3 <= len(deaths) <= BUDGET
+            is_in_budget = len(deaths) <= BUDGET
             await asyncio.sleep(TTL_S)  # a node that is back sooner keeps its seats
-            node.start("after_dlq_before_term:1=kill" if late else "")
+            node.start(DIES_UNSETTLED if is_in_budget else "")
         await asyncio.sleep(0.05)
 
 
@@ -50,7 +52,7 @@ def _cut_off(turns: list[Turn], completed: set[str]) -> list[Turn]:
 
 async def _play(folder: Path) -> None:
     async with Fleet(folder, seats=3) as fleet:
-        await fleet.boot()
+        await fleet.boot(DIES_UNSETTLED)
         deaths: list[str] = []
         loop = asyncio.gather(*(_restart(node, deaths) for node in fleet.nodes))
         try:
