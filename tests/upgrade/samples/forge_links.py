@@ -26,6 +26,7 @@ def prepare(team):
     team.wait(lambda: "ENG-2" in team.filed())
     forge.edit_issue("ada", other, state="closed")
     team.until_state("ENG-2", "dropped")
+    time.sleep(2 * AT_ONCE_S)  # a post that 0.10.0 has read at the filing counts as quoted there
     forge.comment("ada", other, "While it was closed")
     team.after_polls()
     return (key, issue, pull, head), ("ENG-2", other)
