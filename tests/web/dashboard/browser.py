@@ -57,6 +57,11 @@ def chromium() -> Iterator[object]:
         browser.close()
 
 
+def forwarded(route):
+    """Return the node's response. Like a browser, retry if it has closed the idle connection."""
+    return route.fetch(max_retries=1)
+
+
 def with_hostile_text(value, keep=(), key=""):
     """Prefix HOSTILE to every text, apart from instants and the values of the keys in `keep`."""
     if isinstance(value, dict):
@@ -126,7 +131,7 @@ class Tab:
                 if route.request.method != "GET":
                     route.continue_()
                     return
-                response = route.fetch()
+                response = forwarded(route)
                 changed = {"json": change(response.json())} if response.ok else {}
                 route.fulfill(response=response, **changed)
 

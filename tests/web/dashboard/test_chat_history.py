@@ -6,7 +6,7 @@ import pytest
 
 from tests.end_to_end.harness import until
 from tests.web.dashboard import desk_company
-from tests.web.dashboard.browser import PHONE
+from tests.web.dashboard.browser import PHONE, forwarded
 from tests.web.dashboard.desk_company import has_answered, say, send
 from tests.web.dashboard.test_work_pages import button, shows
 from tests.web.dashboard.work_company import read, write
@@ -132,7 +132,7 @@ def test_an_erasure_in_part_lists_what_stays(node, tab):
     file = "/srv/crewlet/data/record/2027-01-08.db.corrupt"
 
     def in_part(route):
-        response = route.fetch()
+        response = forwarded(route)
         body = response.json()
         if body["rows"][0]["state"] == "done":
             kept = [{"what": f"the damaged {file} on node-0", "command": f"rm {file}"}]

@@ -6,6 +6,7 @@ import pytest
 
 from tests.end_to_end.harness import until
 from tests.web.dashboard import forms, site
+from tests.web.dashboard.browser import forwarded
 from tests.web.dashboard.test_every_page import LINKS, ROUTES
 from tests.web.dashboard.test_others_at_work import catch_up
 from tests.web.dashboard.test_work_pages import button, shows, titled
@@ -47,7 +48,7 @@ class Walk:
             return route.fallback()
         if self.written is None:
             return route.abort()
-        answer = route.fetch()
+        answer = forwarded(route)
         if answer.status != 412:  # the form then merges, and writes again
             self.written.append(answer.ok)
         return route.fulfill(response=answer)

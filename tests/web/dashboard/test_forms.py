@@ -10,7 +10,7 @@ import pytest
 from tests.agents.workspaces.conftest import needs_bwrap
 from tests.end_to_end.harness import until
 from tests.web.dashboard import forms, others
-from tests.web.dashboard.browser import Tab
+from tests.web.dashboard.browser import Tab, forwarded
 from tests.web.dashboard.form_companies import code, studio
 from tests.web.dashboard.questions import QUESTIONS
 from tests.web.dashboard.test_static import scripts
@@ -123,7 +123,7 @@ def lose_next_reply(tab):
         is_write = route.request.method != "GET" and b"op_id" in route.request.post_data_buffer
         if lost or not is_write:
             return route.fallback()
-        answer = route.fetch()
+        answer = forwarded(route)
         if not answer.ok:
             return route.fulfill(response=answer)
         route.abort()

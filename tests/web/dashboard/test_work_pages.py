@@ -8,7 +8,7 @@ import pytest
 from crewlet.storage.statelog.refusals import ReadRefused
 from crewlet.storage.statelog.surfaces import LAG_UNKNOWN
 from tests.web.dashboard import site
-from tests.web.dashboard.browser import HOSTILE
+from tests.web.dashboard.browser import HOSTILE, forwarded
 from tests.web.dashboard.work_company import COMPANY, fill, read, write
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
@@ -84,7 +84,7 @@ def new_item(running, title, **fields):
 
 def as_in_a_fleet(tab):
     def answer(route):
-        (status,) = route.fetch().json()["rows"]
+        (status,) = forwarded(route).json()["rows"]
         route.fulfill(json={"rows": [{**status, "fleet": True}]})
 
     tab.page.route(re.compile(r"\d/status\b"), answer)
@@ -373,7 +373,7 @@ def test_a_comment_whose_response_was_lost_is_added_once(open_tab, scratch):
     main = tab.go(f"/work/{key}")
 
     def lose_the_response(route):
-        assert route.fetch().ok
+        assert forwarded(route).ok
         route.abort()
 
     tab.page.route("**/comments", lose_the_response, times=1)
