@@ -269,6 +269,28 @@ def test_a_form_restores_only_its_own_text_and_states_its_limit(node, tabs, name
         until(lambda: forms.count(form, node, route, mine), 90)
 
 
+LATE_WRITE = """(tab) => {
+  const key = Object.keys(localStorage).find((one) => one.startsWith("crewlet.draft "));
+  const draft = JSON.parse(localStorage.getItem(key));
+  localStorage.setItem(key, JSON.stringify({ ...draft, tab, at: draft.at - 1, typed: {} }));
+  return key;
+}"""
+
+
+@in_browser
+@pytest.mark.certifies(3400)
+@pytest.mark.parametrize("writer", [None, "the page before a reload"])
+def test_an_earlier_write_that_is_stored_late_takes_no_draft(node, tabs, writer):
+    form = forms.FORMS["comment"]
+    filling = Filling(tabs[0], form, form.start(node)).open()
+    filling.type("Mine")
+    other = tabs[1].page
+    other.wait_for_function("() => JSON.stringify(localStorage).includes('Mine')", polling=100)
+    key = other.evaluate(LATE_WRITE, writer)
+    other.wait_for_function("(key) => localStorage[key].includes('Mine')", arg=key, polling=100)
+    assert filling.field.input_value() == "Mine"
+
+
 @in_browser
 @pytest.mark.certifies(3403)
 def test_an_import_says_what_it_overwrites(node, tab):

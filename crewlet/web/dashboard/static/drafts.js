@@ -125,8 +125,8 @@ export function dropDrafts() {
 addEventListener("storage", ({ key }) => {
   if (!key?.startsWith(PREFIX)) return;
   const [known, now] = [drafts.get().get(key), JSON.parse(localStorage.getItem(key))];
-  // The write that has freed a draft may even be stored after the one that has taken it back.
-  if (known && isOwn(known) && now && !now.tab && now.at < known.at) keep(known);
+  // Any of that page's last writes may even be stored after the one that has taken the draft back.
+  if (known && isOwn(known) && now && now.at < known.at) keep(known);
   else remember(key, now);
 });
 
